@@ -9,13 +9,3 @@
 
 pub mod api;
 pub mod server;
-
-pub use broker_coordinator as coordinator;
-pub use broker_groups::{group, share, transaction};
-pub use broker_log as log;
-pub use broker_log::invariant;
-pub use broker_metadata as metadata;
-pub use broker_metadata::own_rights;
-pub use broker_mirroring as mirror;
-pub use broker_replica as replica;
-pub use broker_tier as tier;

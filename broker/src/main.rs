@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use broker::mirror::witness::bucket::Bucket;
 use broker::server::{BrokerServer, StartError};
-use broker::tier::store::{self, OpenError, Store};
+use broker_mirroring::witness::bucket::Bucket;
+use broker_tier::store::{self, OpenError, Store};
 use common::config::{BrokerConfig, ConfigDef, ConfigError, Properties, Review, Warning};
 use common::network::grpc::Transport;
 use common::process::daemon::Daemon;

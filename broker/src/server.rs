@@ -32,9 +32,11 @@ use common::config::BrokerConfig;
 use common::config::pulses::PulseTimes;
 use common::ids::{BrokerEpoch, BrokerId, IncarnationId};
 use common::metadata::MetadataImage;
+use common::metadata::floor::OldPeer;
 use common::network::Entrances;
 use common::network::grpc::{Transport, TransportError};
 use common::process::clock::SystemClock;
+use common::process::concurrent::spawn_blocking;
 use common::process::safe_stop::StopAnswer;
 use common::process::storage::{DirectoryLock, StorageError};
 use common::process::task::TaskGroup;
@@ -61,38 +63,38 @@ use crate::api::mirror::resume::count_overdue_pauses;
 use crate::api::moving::Moving;
 use crate::api::remote::backup::Backup;
 use crate::api::remote::{Points, keeper, rebuilding};
-use crate::coordinator::ProducerIds;
-use crate::coordinator::share_states::ShareStates;
-use crate::group::GroupCoordinator;
-use crate::log::{LogError, LogManager};
-use crate::metadata::certificates::Certificates;
-use crate::metadata::lifecycle::{ControlledShutdown, Lifecycle, Registration, is_unfenced};
-use crate::metadata::loader::{AHEAD_PATIENCE, MetadataLoader};
-use crate::metadata::master_keys::MasterKeyCheck;
-use crate::metadata::pulses;
-use crate::metadata::roll_call::RollCall;
-use crate::metadata::store::MetadataStore;
-use crate::metadata::{
+use broker_coordinator::ProducerIds;
+use broker_coordinator::share_states::ShareStates;
+use broker_groups::group::GroupCoordinator;
+use broker_groups::share::delivery::{ShareDelivery, Surroundings};
+use broker_groups::share::state::ShareCoordinator;
+use broker_groups::transaction::TransactionCoordinator;
+use broker_log::{LogError, LogManager};
+use broker_metadata::certificates::Certificates;
+use broker_metadata::lifecycle::{ControlledShutdown, Lifecycle, Registration, is_unfenced};
+use broker_metadata::loader::{AHEAD_PATIENCE, MetadataLoader};
+use broker_metadata::master_keys::MasterKeyCheck;
+use broker_metadata::own_rights::OwnRights;
+use broker_metadata::pulses;
+use broker_metadata::roll_call::{RollCall, require_no_old_controller};
+use broker_metadata::store::MetadataStore;
+use broker_metadata::{
     ChannelError, ControllerChannel, DynamicBrokerConfig, MetadataCache, MetadataPublisher, QuorumVoter,
 };
-use crate::mirror::driver::{Driver, source_fence};
-use crate::mirror::subsystem::Mirroring;
-use crate::mirror::to_kafka::configs;
-use crate::mirror::witness::error::WitnessError;
-use crate::mirror::witness::probe;
-use crate::own_rights::OwnRights;
-use crate::replica::controller_link::ControllerLink;
-use crate::replica::fetcher::FetcherConfig;
-use crate::replica::fetcher::leader_endpoint::BrokerConnector;
-use crate::replica::salvage::FollowerSalvage;
-use crate::replica::{ReplicaManager, ReplicaManagerConfig};
-use crate::share::delivery::{ShareDelivery, Surroundings};
-use crate::share::state::ShareCoordinator;
-use crate::tier::backup::BackupRules;
-use crate::tier::objects::{Objects, Rates};
-use crate::tier::store::{OpenError, Patience, Store, Unusable};
-use crate::tier::{Tiering, upkeep_interval};
-use crate::transaction::TransactionCoordinator;
+use broker_mirroring::driver::{Driver, source_fence};
+use broker_mirroring::subsystem::Mirroring;
+use broker_mirroring::to_kafka::configs;
+use broker_mirroring::witness::error::WitnessError;
+use broker_mirroring::witness::probe;
+use broker_replica::controller_link::ControllerLink;
+use broker_replica::fetcher::FetcherConfig;
+use broker_replica::fetcher::leader_endpoint::BrokerConnector;
+use broker_replica::salvage::FollowerSalvage;
+use broker_replica::{ReplicaManager, ReplicaManagerConfig};
+use broker_tier::backup::BackupRules;
+use broker_tier::objects::{Objects, Rates};
+use broker_tier::store::{OpenError, Patience, Store, Unusable};
+use broker_tier::{Tiering, upkeep_interval};
 use common::client::{Dialer, Security, Timeouts};
 
 /// Shares of the 10 s that a shutdown may take: leaders are moved, then what runs ends, then there has to be
@@ -124,6 +126,8 @@ pub enum StartError {
     Store(#[from] OpenError),
     #[error(transparent)]
     UnusableStore(#[from] Unusable),
+    #[error(transparent)]
+    OldPeer(#[from] OldPeer),
     #[error("the witness {url} at {server} is not usable: {problem}")]
     UnusableWitness { url: String, server: String, problem: Box<WitnessError> },
     #[error("log.dirs names no directory")]
@@ -201,9 +205,11 @@ impl BrokerServer {
         let (http, status_slot) = (TaskGroup::new(), StatusSlot::default());
         let metrics_address = serve_metrics(&config, status_slot.clone(), &http).await?;
         let until_started = http.shutdown_token().drop_guard();
+        let channel = Arc::new(channel(transport.clone(), &config, &storage.cluster_id)?);
+        let stored = MetadataStore::new(&storage.first_directory);
+        require_no_old_controller(&channel, &spawn_blocking(move || stored.load()).await?).await?;
         let logs = open_logs(&config, &storage).await?;
 
-        let channel = Arc::new(channel(transport.clone(), &config, &storage.cluster_id)?);
         let cache = Arc::new(MetadataCache::new(Arc::default()));
         let applied = Arc::new(MetadataCache::new(Arc::default()));
         let control = TaskGroup::new();
@@ -660,7 +666,7 @@ fn spawn_control(control: &TaskGroup, loader: MetadataLoader, lifecycle: Lifecyc
         lifecycle.run(token.clone()).await?;
         // After a controlled shutdown there is nothing left to say.
         token.cancelled().await;
-        Ok::<(), crate::metadata::lifecycle::LifecycleError>(())
+        Ok::<(), broker_metadata::lifecycle::LifecycleError>(())
     });
 }
 

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use broker::log::AbortedTransaction;
-use broker::mirror::to_kafka::push::held::AbortedSpans;
+use broker_log::AbortedTransaction;
+use broker_mirroring::to_kafka::push::held::AbortedSpans;
 use bytes::Bytes;
 use protocol::record_batch::{BatchHeader, Record, Records, TimestampType, batches};
 
@@ -110,7 +110,7 @@ impl Piece {
             };
             let codec = header.compression().map_err(|why| damaged(&why))?;
             let body =
-                broker::log::unpacked(codec, batch.body(), MOST_BATCH_BYTES).map_err(|why| damaged(&why))?;
+                broker_log::unpacked(codec, batch.body(), MOST_BATCH_BYTES).map_err(|why| damaged(&why))?;
             for record in Records::new(&body, header.records_count) {
                 let row = Row { header, record: record.map_err(|why| damaged(&why))? };
                 if self.offsets.contains(&row.offset()) {

@@ -42,13 +42,13 @@ impl PointTime {
     #[cfg(feature = "embedded")]
     pub async fn in_store(
         self,
-        store: &broker::tier::store::Store,
+        store: &broker_tier::store::Store,
         owner: &mut Option<String>,
     ) -> Result<Option<i64>, Failure> {
-        use broker::tier::points::catalog::is_shared;
-        use broker::tier::points::folders::whole_catalog;
-        use broker::tier::points::reading::{ReadError, summary};
-        use broker::tier::points::rebuild::find;
+        use broker_tier::points::catalog::is_shared;
+        use broker_tier::points::folders::whole_catalog;
+        use broker_tier::points::reading::{ReadError, summary};
+        use broker_tier::points::rebuild::find;
         use futures::{StreamExt, stream};
 
         const POINTS_AT_ONCE: usize = 32;

@@ -4,7 +4,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use broker::tier::store::{OpenError, Patience, Store};
+use broker_tier::store::{OpenError, Patience, Store};
 use common::client::s3_settings;
 use common::config::remote_store::{
     self, CERTIFICATES, ENDPOINT, KEY_ID, KEY_PREFIX, MACHINE_IDENTITY, MEMORY, REGION, SECRET_KEY,

@@ -3,12 +3,15 @@
 //! The async methods of [`ControllerServer`] return boxed futures: a release build compiles an async body again in each
 //! crate that awaits it.
 
+mod old_peers;
+
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::config::ControllerConfig;
+use common::metadata::floor::OldPeer;
 use common::metadata::record::Endpoint;
 use common::metadata::{first_release, snapshot};
 use common::network::grpc::{Transport, TransportError};
@@ -64,6 +67,8 @@ pub enum StartError {
     Open(#[from] OpenError),
     #[error(transparent)]
     Transport(#[from] TransportError),
+    #[error(transparent)]
+    OldPeer(#[from] OldPeer),
     #[error("log directory is formatted for node {formatted}, node.id is {configured}")]
     NodeId { formatted: i32, configured: i32 },
     #[error("cannot listen on {address}: {source}")]
@@ -173,6 +178,14 @@ impl ControllerServer {
         let disk = LogDisk::open(config.log_dir.clone());
         migrate_first_release(raft_config.clone()).await?;
         let raft = RaftLog::open(raft_config, listener.clone()).await?;
+        let peers = Peers::new(meta.cluster_id.clone(), config.node_id.0, transport.clone());
+        let voters = config.controller_quorum_voters.iter().map(|it| (it.node_id, it.address.to_string()));
+        let controllers = (&peers, &*Vec::from_iter(voters));
+        if let Err(old) = Box::pin(old_peers::require_none(&listener.image(), controllers, &entrances)).await
+        {
+            raft.shutdown().await;
+            return Err(old.into());
+        }
         until_opened.disarm();
         let settings =
             ControlSettings { first_users, ..ControlSettings::new(meta.cluster_id.clone(), &config) };
@@ -198,7 +211,7 @@ impl ControllerServer {
                 quotas: Quotas::new(config.quota_burst, &all_metrics),
                 logins,
             },
-            peers: Peers::new(meta.cluster_id, config.node_id.0, transport.clone()),
+            peers,
             transport: transport.clone(),
             claiming_failovers: Default::default(),
             pulses: PulseWatch::new(settings.session_timeout_ms),

@@ -85,7 +85,7 @@ impl ReasonCode {
             | UsedWithoutAcl | AclsSkipped | ProtocolMissing | MechanismMissing | DelegationTokens | StandbyDenies
             | SourceAccessHidden | LimitNarrower | SettingDiffers | SettingMayDiffer | QuotasDiffer | StreamsGroups
             | OlderRequests | NoTransactionCoordinator | CannotFence | SourceStaysOpen | ListenerFaulty
-            | ListenerFollowsNothing | MirrorNameShared | FewerReplicas | LessDurable | TooFewReplicas
+            | ListenerFollowsNothing | FewerReplicas | LessDurable | TooFewReplicas
             | SourceAllowsEveryone | SourceRulesHidden | NameNotFound
             => OnlyForFailover,
             SourceReplaced | TopicIdMismatch | FewerPartitions => Renews(Renewal::Recreated),

@@ -97,11 +97,6 @@ impl ReasonCode {
         ReasonCode::ALL.iter().copied().find(|code| code.name() == name)
     }
 
-    /// The reason came with a later release, and must not stop what worked before: an upgrade, or a witness.
-    pub const fn has_level(self) -> bool {
-        self.row().level > 0
-    }
-
     /// Whether `effect` only follows from this reason. `is_specific`: the effect names a topic or has a command.
     pub fn explains(self, effect: ReasonCode, is_specific: bool) -> bool {
         self.row().explains.contains(&effect) && !(is_specific && effect.row().stands_if_specific)
@@ -197,12 +192,6 @@ impl Reason {
             None => {}
         }
         DescribedReason { arguments: Some(Box::new(arguments)), ..self.described() }
-    }
-
-    /// For the status of a cluster at this metadata level.
-    pub fn reported_at(&self, level: i16) -> DescribedReason {
-        let reported = self.reported();
-        DescribedReason { fails: reported.fails && level >= self.code.row().level, ..reported }
     }
 
     /// As records store it.

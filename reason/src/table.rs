@@ -21,8 +21,6 @@ pub struct Row {
     pub runbook: &'static str,
     /// While this warning holds, the answer to its question is `unknown` at best. The exit code stays 0.
     pub doubts: bool,
-    /// Below this metadata level the reason only warns, because a rolling upgrade waits for a healthy status.
-    pub level: i16,
     /// The reasons that only follow from this one. The status leaves them out while this one holds.
     pub explains: &'static [ReasonCode],
     /// No other reason explains this one if it names a topic or has a command, because the source has answered for it.
@@ -46,7 +44,6 @@ impl Row {
             fix: "",
             runbook: "",
             doubts: false,
-            level: 0,
             explains: &[],
             stands_if_specific: false,
         }
@@ -273,13 +270,13 @@ reason_codes! {
         so "Nothing is copied. A failover would lose whatever the source has accepted since its last answer."
         fix "if the source still runs, restore the network link. If it is lost, fail over." runbook "source-lost",
     SourceTakesNoWrites "source_takes_no_writes" Alerts Cluster
-        "production cannot take writes, because the source has lost replicas" level 6
+        "production cannot take writes, because the source has lost replicas"
         so "For more than 30 s, these partitions have refused producers with acks=all. Records that they accept with \
             acks=1 cannot be copied, so a failover lacks them. The status tells up to when the copy is complete. No \
             failover starts by itself, so an operator has to decide."
         fix "bring back the brokers of the source, or fail over.",
     SourceUnconfirmed "source_unconfirmed" Alerts Cluster
-        "the source does not confirm that the copy is complete" level 7
+        "the source does not confirm that the copy is complete"
         so "Records are still copied. But a broker that is cut off from its cluster lacks the newest ones, so more than \
             half of the source's brokers must confirm each leader, and so must replicas that could go on without it. \
             Until they do, the time up to which the copy is complete stands still, also in restore points. A failover does not wait."
@@ -434,7 +431,7 @@ reason_codes! {
         so "Production goes on. But if the standby or the network link fails too, the source stops serving clients."
         fix "check the bucket, the network link to it, and witness.store.* of these brokers." runbook "witness",
     NoSuccessor "no_successor" Alerts Cluster
-        "only the mirror's coordinator could start an automatic failover" level 7
+        "only the mirror's coordinator could start an automatic failover"
         so "If the outage of the source also takes that broker, this cluster does not take over until an operator \
             fails over."
         fix "give at least one of these brokers the same config as the coordinator, and check that it reaches the \
@@ -655,12 +652,6 @@ reason_codes! {
     OldSourceNotTold "old_source_not_told" Warns Clients "the old source does not know of the failover"
         so "Its status does not show that production has moved, and its bootstrap listener can be open."
         fix "grant that permission. Until then, keep the clients away from the old source.",
-    /// It only warns, because a rolling upgrade waits for a healthy status before it can raise the level.
-    MirrorNameShared "mirror_name_shared" Warns Failover
-        "both clusters have a mirror of this name, each for other topics"
-        so "Below metadata level 5, the old source can ignore the notice of a failover, and keep accepting writes. A \
-            switchover or a failback of these mirrors is refused."
-        fix "when all nodes run the new version, raise the metadata level at both clusters.",
     PairsMerged "pairs_merged" Fails Failover "two pairs of mirrors are not kept apart"
         so "A failover or a switchover of one pair would also act on the other, or would miss it. A topic in the wrong \
             mirror also lacks its patterns and its synchronous mode."
@@ -732,7 +723,6 @@ reason_codes! {
         fix "take the step below, and check the status again. The mirror must first stop copying the config. Then the \
             topics can go back to the default, and --topic also takes a regular expression.",
     LimitNarrower "limit_narrower" Fails Applications "this cluster refuses requests that the source accepts"
-        level 6
         so "After a failover, the applications that rely on these limits would fail." fix ADD_LINES,
     SettingDiffers "setting_differs" Warns Applications "settings that clients notice differ from the source"
         so "After a failover, the values of this cluster apply." fix ADD_LINES,
@@ -823,7 +813,7 @@ reason_codes! {
     ClientsLoseAccess "clients_lose_access" Fails Applications "clients would be refused after a change of sides"
         so "These applications could not authenticate, or would lack a permission that they have today."
         fix "give them the same authentication and permissions in both clusters. Name the users that no application \
-            needs in mirror.users.exclude." level 6,
+            needs in mirror.users.exclude.",
     ClientsInDoubt "clients_in_doubt" Warns Applications "clients may be refused after a change of sides"
         so "The check cannot tell whether an application depends on this difference."
         fix "if one does, give it the same authentication and permissions in both clusters. If none does, name the \

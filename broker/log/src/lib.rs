@@ -71,7 +71,7 @@ pub use damage::missed_markers::{MarkerWatch, Unended, doubted};
 pub use damage::recovery::{CorruptSegment, RecoveryReport};
 pub use damage::refill;
 pub use damage::scrub::Scrub;
-pub use damage::scrub_checkpoint::{SCRUB_CHECKPOINT_LEVEL, ScrubCheckpoint};
+pub use damage::scrub_checkpoint::ScrubCheckpoint;
 pub use damage::scrub_progress::ScrubProgress;
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, LogError, ReadError, RecordError};

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId};
+use common::metadata::features::FLOOR_LEVEL;
 use common::metadata::record::Endpoint;
 use common::metadata::{MetadataImage, features};
 use common::process::fault;
@@ -42,6 +43,11 @@ pub enum LifecycleError {
     DuplicateRegistration { broker_id: BrokerId, message: String },
     #[error("the controller refused the registration: {name}: {message}")]
     Refused { name: &'static str, message: String },
+    #[error(
+        "the controller refused the registration: {0}. If the cluster is below metadata level {FLOOR_LEVEL}, start this \
+         broker with 0.7.0 again, and run `kagami quorum upgrade` first"
+    )]
+    OtherLevel(String),
     #[error("not registered within initial.broker.registration.timeout.ms ({} ms): {last}", .timeout.as_millis())]
     NotRegistered { timeout: Duration, last: ChannelError },
 }
@@ -190,6 +196,9 @@ impl Lifecycle {
                         });
                     }
                     sleep(REGISTER_PAUSE).await;
+                }
+                ErrorCode::UnsupportedVersion => {
+                    return Err(LifecycleError::OtherLevel(response.error_message));
                 }
                 other => {
                     return Err(LifecycleError::Refused {

@@ -79,8 +79,6 @@ enum Ended {
     Retry(String),
     /// The controller says that we are ahead of it.
     Ahead(String),
-    /// The controller sent a message above the limit. Only a controller of version 0.1 does that.
-    TooLarge(String),
     Fatal(LoaderError),
 }
 
@@ -168,10 +166,6 @@ impl MetadataLoader {
                     info!(controller = %address, %reason, "no metadata subscription, trying on");
                 }
                 Ended::Retry(reason) => debug!(controller = %address, %reason, "no metadata subscription"),
-                Ended::TooLarge(reason) => warn!(
-                    controller = %address, %reason,
-                    "a metadata batch is too large for this broker, so its metadata stays old; upgrade the controllers"
-                ),
                 Ended::Ahead(refusal) => {
                     ahead_in_a_row += 1;
                     let lasted = ahead.note(began.elapsed());
@@ -397,8 +391,7 @@ fn ended(status: &tonic::Status) -> Ended {
 
 /// A controller says "ahead" only before the stream begins. Later, the same code comes from this broker's decoder.
 fn broken_off(status: &tonic::Status) -> Ended {
-    let reason = status.message().to_owned();
-    if status.code() == Code::OutOfRange { Ended::TooLarge(reason) } else { Ended::Retry(reason) }
+    Ended::Retry(status.message().to_owned())
 }
 
 fn replay(
@@ -493,6 +486,6 @@ mod tests {
     #[test]
     fn a_message_above_the_limit_does_not_mean_that_the_broker_is_ahead() {
         let status = tonic::Status::out_of_range("decoded message length too large");
-        assert!(matches!(broken_off(&status), Ended::TooLarge(reason) if reason == status.message()));
+        assert!(matches!(broken_off(&status), Ended::Retry(reason) if reason == status.message()));
     }
 }

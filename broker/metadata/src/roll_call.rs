@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::BrokerEpoch;
+use common::metadata::floor::{OldPeer, reads_floor};
+use common::metadata::{MetadataImage, features};
 use common::network::grpc::{BROKER_WITH_METADATA_KEY, EMPTY_BROKER_KEY};
 use common::process::concurrent::join_all;
 use protocol::proto::controller::IdentifyRequest;
@@ -27,6 +29,28 @@ pub struct RollCall {
     pub snapshot: PathBuf,
     /// Whether the broker has found partitions at its start. They count as metadata, also if the snapshot is gone.
     pub has_logs: bool,
+}
+
+/// A broker with metadata below the floor leaves its logs untouched while a controller of an old release runs
+/// (ADR 189).
+pub async fn require_no_old_controller(
+    channel: &ControllerChannel,
+    stored: &MetadataImage,
+) -> Result<(), OldPeer> {
+    if !stored.is_below_floor() {
+        return Ok(());
+    }
+    for controller in channel.controllers().iter() {
+        let request = IdentifyRequest { cluster_id: channel.cluster_id().to_owned(), wants_reasons: false };
+        let answer = timeout(TIMEOUT, PeersClient::new(controller.channel.clone()).identify(request)).await;
+        if let Ok(Ok(answer)) = answer
+            && !reads_floor(&features::from_wire(answer.into_inner().features))
+        {
+            let peer = format!("controller {}", controller.node_id);
+            return Err(OldPeer { level: stored.metadata_level(), peer });
+        }
+    }
+    Ok(())
 }
 
 impl RollCall {

@@ -559,7 +559,7 @@ impl ManagerTask {
         let association = machine.facts().association;
         self.failing_over -= usize::from(machine.facts().is_failing_over());
         let log_end = || self.deps.replicas.partition(id).map(|partition| partition.status().log_end_offset);
-        let effects = hearing::step(machine, event, moment, &entry.lag, log_end, self.image.metadata_level());
+        let effects = hearing::step(machine, event, moment, &entry.lag, log_end);
         self.failing_over += usize::from(machine.facts().is_failing_over());
         let after = machine.shown();
         if machine.facts().association != association {

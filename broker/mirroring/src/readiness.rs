@@ -117,8 +117,7 @@ impl Mirroring {
 
     /// One reason for the mirror, because its partitions have a common cause.
     fn unconfirmed_source(&self, image: &MetadataImage, described: &DescribedMirror) -> Option<Reason> {
-        let code =
-            Some(ReasonCode::SourceUnconfirmed).filter(|it| image.metadata_level() >= it.row().level)?;
+        let code = ReasonCode::SourceUnconfirmed;
         let id = described.topics.iter().find_map(|topic| {
             let partition = topic.partitions.iter().find(|it| codes_of(it).contains(&code))?;
             Some(TopicIdPartition::new(image.topic(topic.topic_name.as_str())?.id, partition.partition_index))

@@ -80,11 +80,9 @@ pub struct Heard {
     /// The copy has everything that the source had then. `None`: the first copy has not ended.
     pub complete_ms: Option<i64>,
     pub source_end: Offset,
-    /// A log that ends below it has lost records of that time. `None`: stored below [`COPIED_END_LEVEL`].
+    /// A log that ends below it has lost records of that time. `None`: stored before version 0.7.0.
     pub copied_end: Option<Offset>,
 }
-
-pub const COPIED_END_LEVEL: i16 = 7;
 
 /// Longest stored reason; what a source says in an error is untrusted and may be long.
 pub const REASON_BYTES: usize = 512;

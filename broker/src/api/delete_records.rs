@@ -14,8 +14,8 @@ use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use tokio::time::{Instant, timeout_at};
 
 use super::BrokerContext;
-use crate::replica::fetch_session::PartitionKey;
-use crate::replica::{Partition, ReplicaManager};
+use broker_replica::fetch_session::PartitionKey;
+use broker_replica::{Partition, ReplicaManager};
 
 const UNKNOWN_LOW_WATERMARK: i64 = -1;
 const LOOK_AGAIN: Duration = Duration::from_secs(1);

@@ -10,9 +10,9 @@ use protocol::replica::{
 };
 
 use super::BrokerContext;
-use crate::log::{BatchMark, MARKS_AT_ONCE};
-use crate::replica::ReplicaManager;
-use crate::replica::error::ReadFailure;
+use broker_log::{BatchMark, MARKS_AT_ONCE};
+use broker_replica::ReplicaManager;
+use broker_replica::error::ReadFailure;
 
 /// Of all partitions of one request, so that an answer stays below some megabytes.
 const MOST_BATCHES: usize = 100_000;

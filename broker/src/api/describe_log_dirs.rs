@@ -16,7 +16,7 @@ use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicN
 use protocol::{ErrorCode, StrBytes};
 
 use super::BrokerContext;
-use crate::replica::{Partition, ReplicaManager};
+use broker_replica::{Partition, ReplicaManager};
 
 const UNKNOWN_BYTES: i64 = -1;
 

@@ -7,8 +7,8 @@ use protocol::messages::describe_producers_response::{PartitionResponse, Produce
 use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId as WireProducerId};
 
 use super::BrokerContext;
-use crate::log::ActiveProducer;
-use crate::replica::fetch_session::PartitionKey;
+use broker_log::ActiveProducer;
+use broker_replica::fetch_session::PartitionKey;
 
 pub async fn handle(
     _: &Call,

@@ -4,7 +4,7 @@ use common::service::gate::Denied;
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
 
-use crate::metadata::ChannelError;
+use broker_metadata::ChannelError;
 
 /// What a client is told: a code, and words where the response has room for them.
 #[derive(Clone, Debug, PartialEq, Eq)]

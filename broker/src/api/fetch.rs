@@ -36,14 +36,14 @@ use super::moving::consumers::note_fetch;
 use super::moving::is_from_mirror;
 use super::moving::refusals::amend_fetch;
 use super::topic_bytes::{TopicBytes, Traffic};
-use crate::log::{LogSlice, SlicePlace};
-use crate::mirror::drill_notes::RecordUse;
-use crate::replica::error::{PartitionError, ReadFailure};
-use crate::replica::fetch::{FetchAnswer, FetchParams, SessionMetadata};
-use crate::replica::fetch_session::{FetchPartition, FetchReader, FetchedPartition, PartitionKey};
-use crate::replica::fetcher::full_disk::named_awaiting;
-use crate::replica::last_batch::named_last_batch;
-use crate::replica::read::{Isolation, ReadResult};
+use broker_log::{LogSlice, SlicePlace};
+use broker_mirroring::drill_notes::RecordUse;
+use broker_replica::error::{PartitionError, ReadFailure};
+use broker_replica::fetch::{FetchAnswer, FetchParams, SessionMetadata};
+use broker_replica::fetch_session::{FetchPartition, FetchReader, FetchedPartition, PartitionKey};
+use broker_replica::fetcher::full_disk::named_awaiting;
+use broker_replica::last_batch::named_last_batch;
+use broker_replica::read::{Isolation, ReadResult};
 
 const FIRST_VERSION_WITH_SESSION: i16 = 7;
 const FIRST_VERSION_WITH_RACK: i16 = 11;
@@ -401,7 +401,7 @@ fn found(partition: i32, read: ReadResult) -> (PartitionData, Option<LogSlice>) 
             EpochEndOffset::default().with_epoch(diverging.epoch.0).with_end_offset(diverging.end_offset.0);
     }
     data.aborted_transactions = read.aborted.map(|aborted| {
-        let transaction = |transaction: crate::log::AbortedTransaction| {
+        let transaction = |transaction: broker_log::AbortedTransaction| {
             AbortedTransaction::default()
                 .with_producer_id(WireProducerId(transaction.producer_id.0))
                 .with_first_offset(transaction.first_offset.0)

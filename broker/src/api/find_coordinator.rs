@@ -14,7 +14,7 @@ use protocol::rights::{Kind, Verb};
 use super::BrokerContext;
 use super::admin::coordinator_topics::CoordinatorTopic;
 use super::error::ApiError;
-use crate::coordinator::locator::Locator;
+use broker_coordinator::locator::Locator;
 
 const FIRST_VERSION_WITH_MANY_KEYS: i16 = 4;
 const FIRST_VERSION_WITH_SHARES: i16 = 6;

@@ -16,12 +16,12 @@ use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use tokio::time::{Instant, timeout_at};
 
 use super::BrokerContext;
-use crate::log::{READ_PATIENCE, TimestampedOffset};
-use crate::replica::error::ReadFailure;
-use crate::replica::fetch_session::PartitionKey;
-use crate::replica::list_offset::{ListLimits, Listing, OffsetQuery};
-use crate::replica::read::Isolation;
-use crate::replica::{Partition, ReplicaManager};
+use broker_log::{READ_PATIENCE, TimestampedOffset};
+use broker_replica::error::ReadFailure;
+use broker_replica::fetch_session::PartitionKey;
+use broker_replica::list_offset::{ListLimits, Listing, OffsetQuery};
+use broker_replica::read::Isolation;
+use broker_replica::{Partition, ReplicaManager};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;

@@ -51,16 +51,16 @@ use protocol::{Request, Response};
 
 use self::admin::auto_create::InFlight;
 use self::moving::{Departure, Moving};
-use crate::coordinator::share_states::ShareStates;
-use crate::coordinator::{Peers, ProducerIds};
-use crate::group::GroupCoordinator;
-use crate::metadata::certificates::Certificates;
-use crate::metadata::{ControllerChannel, DynamicBrokerConfig, MetadataCache};
-use crate::mirror::subsystem::Mirroring;
-use crate::replica::ReplicaManager;
-use crate::share::delivery::ShareDelivery;
-use crate::share::state::ShareCoordinator;
-use crate::transaction::TransactionCoordinator;
+use broker_coordinator::share_states::ShareStates;
+use broker_coordinator::{Peers, ProducerIds};
+use broker_groups::group::GroupCoordinator;
+use broker_groups::share::delivery::ShareDelivery;
+use broker_groups::share::state::ShareCoordinator;
+use broker_groups::transaction::TransactionCoordinator;
+use broker_metadata::certificates::Certificates;
+use broker_metadata::{ControllerChannel, DynamicBrokerConfig, MetadataCache};
+use broker_mirroring::subsystem::Mirroring;
+use broker_replica::ReplicaManager;
 
 /// What the handlers need of the broker.
 pub struct BrokerContext {

@@ -8,9 +8,9 @@ use protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, Offse
 use protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use super::BrokerContext;
-use crate::replica::ReplicaManager;
-use crate::replica::error::ReadFailure;
-use crate::replica::fetch_session::PartitionKey;
+use broker_replica::ReplicaManager;
+use broker_replica::error::ReadFailure;
+use broker_replica::fetch_session::PartitionKey;
 
 pub async fn handle(
     _: &Call,

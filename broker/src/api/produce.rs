@@ -33,12 +33,12 @@ use super::moving::standing_back::StandingBack;
 use super::produce_limits::ProduceLimits;
 use super::topic_bytes::{TopicBytes, Traffic};
 use super::transaction::writes::{Verified, verify};
-use crate::log::{AppendError, AppendOrigin, RecordError};
-use crate::mirror::drill_notes::RecordUse;
-use crate::replica::permits::TransactionStep;
-use crate::replica::resuming::{self, Reach};
-use crate::replica::{AppendFailure, AppendOptions, ReplicaManager, Waiting};
-use crate::share::delivery::takes_dead_letters;
+use broker_groups::share::delivery::takes_dead_letters;
+use broker_log::{AppendError, AppendOrigin, RecordError};
+use broker_mirroring::drill_notes::RecordUse;
+use broker_replica::permits::TransactionStep;
+use broker_replica::resuming::{self, Reach};
+use broker_replica::{AppendFailure, AppendOptions, ReplicaManager, Waiting};
 
 const ALL_IN_SYNC: i16 = -1;
 /// An older client would not understand what it reads back.

@@ -8,15 +8,15 @@ use common::service::{Call, Caller, Node, Principal, Role, Session};
 use protocol::{ApiKey, RequestHeader};
 
 use super::BrokerContext;
-use crate::coordinator::ProducerIds;
-use crate::coordinator::share_states::ShareStates;
-use crate::group::GroupCoordinator;
-use crate::metadata::DynamicBrokerConfig;
-use crate::mirror::testing::LoneMirroring;
-use crate::replica::ReplicaManager;
-use crate::share::delivery::{ShareDelivery, Surroundings};
-use crate::share::state::ShareCoordinator;
-use crate::transaction::TransactionCoordinator;
+use broker_coordinator::ProducerIds;
+use broker_coordinator::share_states::ShareStates;
+use broker_groups::group::GroupCoordinator;
+use broker_groups::share::delivery::{ShareDelivery, Surroundings};
+use broker_groups::share::state::ShareCoordinator;
+use broker_groups::transaction::TransactionCoordinator;
+use broker_metadata::DynamicBrokerConfig;
+use broker_mirroring::testing::LoneMirroring;
+use broker_replica::ReplicaManager;
 
 pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) -> BrokerContext {
     let LoneMirroring { config, metadata, controller, mirroring } =
@@ -53,7 +53,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         tasks: Default::default(),
     });
     BrokerContext {
-        certificates: Arc::new(crate::metadata::certificates::Certificates {
+        certificates: Arc::new(broker_metadata::certificates::Certificates {
             file: config.current(),
             entrances: Default::default(),
             caught_up: tokio::sync::watch::channel(true).1,

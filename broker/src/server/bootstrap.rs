@@ -27,8 +27,8 @@ use tracing::{debug, error, info};
 
 use crate::api::BrokerContext;
 use crate::api::moving::{ListenerPair, standing_back};
-use crate::metadata::lifecycle::is_unfenced;
-use crate::mirror::report::report;
+use broker_metadata::lifecycle::is_unfenced;
+use broker_mirroring::report::report;
 
 const REPORT_PAUSE: Duration = Duration::from_millis(100);
 const LISTEN_PAUSE: Duration = Duration::from_secs(1);

@@ -12,8 +12,8 @@ use common::process::task::TaskGroup;
 use common::process::telemetry::Metrics;
 use tracing::error;
 
-use crate::log::{CleanerSettings, LogCleaner, LogManager};
-use crate::metadata::{DynamicBrokerConfig, MetadataCache};
+use broker_log::{CleanerSettings, LogCleaner, LogManager};
+use broker_metadata::{DynamicBrokerConfig, MetadataCache};
 
 /// Kafka's default of `log.cleaner.io.buffer.load.factor`.
 const DEDUPE_LOAD_FACTOR: f64 = 0.9;

@@ -4,7 +4,7 @@ use common::process::clock::{Clock, SystemClock};
 use common::process::telemetry::Page;
 
 use crate::api::BrokerContext;
-use crate::transaction::Status;
+use broker_groups::transaction::Status;
 
 /// Name, help and value. `None`: a shard is being loaded, and the count of the other shards would mislead.
 type Reading = (&'static str, &'static str, Option<f64>);

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::opening::FailedDirectory;
-use crate::replica::ReplicaManager;
+use broker_replica::ReplicaManager;
 
 pub(super) struct DirectoryWatch {
     pub(super) replicas: Arc<ReplicaManager>,

@@ -10,7 +10,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::{BrokerId, DirectoryId};
 use common::metadata::MetadataImage;
-use common::metadata::impairments::IMPAIRMENTS_LEVEL;
 use common::process::concurrent::spawn_blocking;
 use common::process::task::spawn_on;
 use futures::FutureExt;
@@ -23,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::silence::{Hearing, Silences};
-use crate::metadata::ControllerChannel;
-use crate::mirror::Mirroring;
+use broker_metadata::ControllerChannel;
+use broker_mirroring::Mirroring;
 
 const ROUND: Duration = Duration::from_millis(500);
 /// After this time a new connection is tried. It is longer than a silence, so a late answer still ends that silence.
@@ -76,8 +75,7 @@ impl HealthWatch {
                 _ = rounds.tick() => {}
             }
             let image = self.mirroring.cache.image();
-            let is_wanted = !image.mirrors.is_empty() || !image.impairments.is_empty();
-            if !is_wanted || image.metadata_level() < IMPAIRMENTS_LEVEL {
+            if image.mirrors.is_empty() && image.impairments.is_empty() {
                 silences.next_round(&BTreeSet::new());
                 continue;
             }

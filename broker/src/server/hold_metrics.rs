@@ -5,8 +5,8 @@ use common::metadata::MetadataImage;
 use common::metadata::synchronous::SyncHold;
 use common::process::telemetry::{Metrics, Page};
 
-use crate::replica::ReplicaManager;
-use crate::transaction::TransactionCoordinator;
+use broker_groups::transaction::TransactionCoordinator;
+use broker_replica::ReplicaManager;
 
 pub(super) fn register(metrics: &Metrics, replicas: &ReplicaManager) {
     let help = "Seconds that replicated records have waited here for their synchronous copy";

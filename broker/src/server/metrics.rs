@@ -13,7 +13,7 @@ use super::{coordinator_metrics, hold_metrics, mirror_metrics, tier_metrics, wit
 use crate::api::BrokerContext;
 use crate::api::describe_log_dirs::volume;
 use crate::api::mirror::tier::survey;
-use crate::replica::ReplicaManager;
+use broker_replica::ReplicaManager;
 
 pub fn register(metrics: &Metrics, config: &BrokerConfig, broker: &Arc<BrokerContext>) {
     metrics.name_node(&broker.node.cluster_id, broker.node.id, "broker");

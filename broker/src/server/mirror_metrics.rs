@@ -18,9 +18,9 @@ use protocol::mirror::synchronous::SyncState;
 use crate::api::BrokerContext;
 use crate::api::mirror::describe_mirrors::{faults_outside_mirrors, standing};
 use crate::api::mirror::{evidence, probes};
-use crate::mirror::metrics::MirrorMetrics;
-use crate::mirror::to_kafka::push::Pushers;
-use crate::mirror::view::{MirrorLag, MirrorView, Now, Seen};
+use broker_mirroring::metrics::MirrorMetrics;
+use broker_mirroring::to_kafka::push::Pushers;
+use broker_mirroring::view::{MirrorLag, MirrorView, Now, Seen};
 
 type LagGauge = (&'static str, &'static str, fn(&MirrorLag) -> Option<f64>);
 

@@ -11,14 +11,14 @@ use common::config::BrokerConfig;
 use common::process::clock::SystemClock;
 use common::process::runtime::SideRuntime;
 
-use crate::metadata::{ControllerChannel, MetadataCache};
-use crate::mirror::manager::MirrorManagerConfig;
-use crate::mirror::salvage::SalvageConfig;
-use crate::mirror::state::RetryPolicy;
-use crate::mirror::subsystem::Mirroring;
-use crate::own_rights::OwnRights;
-use crate::replica::ReplicaManager;
-use crate::tier::store::Store;
+use broker_metadata::own_rights::OwnRights;
+use broker_metadata::{ControllerChannel, MetadataCache};
+use broker_mirroring::manager::MirrorManagerConfig;
+use broker_mirroring::salvage::SalvageConfig;
+use broker_mirroring::state::RetryPolicy;
+use broker_mirroring::subsystem::Mirroring;
+use broker_replica::ReplicaManager;
+use broker_tier::store::Store;
 
 /// Fetching from a source is I/O and a checksum; two threads take more than one network brings.
 const THREADS: usize = 2;
@@ -78,7 +78,7 @@ pub fn start(
         source_hosts: config.security.outgoing.source_hosts.clone(),
         between_brokers,
         own_rights,
-        privileged_users: crate::own_rights::privileged_users(config),
+        privileged_users: broker_metadata::own_rights::privileged_users(config),
         sasl_mechanisms: offered.map(|enabled| enabled.mechanism).collect(),
         salvage: SalvageConfig {
             directory: salvage_directory(config),

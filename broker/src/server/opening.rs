@@ -18,7 +18,7 @@ use tracing::error;
 
 use super::bootstrap::ClosedPort;
 use super::{StartError, topic_settings};
-use crate::log::{LogManager, LogManagerConfig};
+use broker_log::{LogManager, LogManagerConfig};
 
 /// Of each log directory, at shutdown: syncs that wait together share the file system's journal.
 const CLOSE_THREADS: usize = 8;

@@ -10,19 +10,17 @@ use common::process::concurrent::join_all;
 use protocol::Response;
 use protocol::mirror::DescribeMirrorsRequest;
 
-use crate::mirror::Mirroring;
-use crate::own_rights::OwnRights;
+use broker_metadata::own_rights::OwnRights;
+use broker_mirroring::Mirroring;
 
 const PAUSE: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// Below this level, a broker may be too old to know the question.
-const LEVEL: i16 = 4;
 
 /// Only the readiness check of a mirror shows the result, so a cluster without a mirror asks nothing.
 pub(super) async fn watch(own: Arc<OwnRights>, mirroring: Arc<Mirroring>) {
     loop {
         let image = mirroring.cache.image();
-        let is_wanted = !image.mirrors.is_empty() && image.metadata_level() >= LEVEL;
+        let is_wanted = !image.mirrors.is_empty();
         let mut asking = Vec::new();
         for (id, broker) in image.brokers.iter() {
             if is_wanted && *id != mirroring.broker && broker.is_active() {

@@ -17,10 +17,10 @@ use super::{StartError, in_sync};
 use crate::api::mirror::{controller_questions, drill, lifting};
 use crate::api::moving::standing_back;
 use crate::api::{BrokerContext, old_metadata};
-use crate::metadata::lifecycle::is_unfenced;
-use crate::metadata::master_keys::MasterKeyCheck;
-use crate::metadata::{ControllerChannel, MetadataCache};
-use crate::own_rights::OwnRights;
+use broker_metadata::lifecycle::is_unfenced;
+use broker_metadata::master_keys::MasterKeyCheck;
+use broker_metadata::own_rights::OwnRights;
+use broker_metadata::{ControllerChannel, MetadataCache};
 
 pub(super) fn serve_listeners(
     config: &BrokerConfig,

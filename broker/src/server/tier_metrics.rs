@@ -7,9 +7,9 @@ use common::process::telemetry::Page;
 use kagami_mirror::reason::ReasonCode;
 
 use crate::api::BrokerContext;
-use crate::replica::tiered::TierSummary;
-use crate::tier::objects::Objects;
-use crate::tier::store::Call;
+use broker_replica::tiered::TierSummary;
+use broker_tier::objects::Objects;
+use broker_tier::store::Call;
 
 pub fn write(
     page: &mut Page<'_>,

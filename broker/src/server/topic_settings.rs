@@ -7,13 +7,13 @@ use common::config::{BrokerConfig, TopicConfig};
 use common::metadata::record::ConfigResourceType;
 
 use crate::api::topic_names::is_internal;
-use crate::log::{LogConfig, Retention, TimestampType};
-use crate::metadata::topic_config_sources;
-use crate::replica::manager::{
+use broker_log::{LogConfig, Retention, TimestampType};
+use broker_metadata::topic_config_sources;
+use broker_replica::manager::{
     ReplicationRates, ResolveReplicationRates, ResolveTopicSettings, TopicSettings,
 };
-use crate::replica::throttle::ThrottledReplicas;
-use crate::replica::tiered::TierSettings;
+use broker_replica::throttle::ThrottledReplicas;
+use broker_replica::tiered::TierSettings;
 
 pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i32) -> LogConfig {
     // Ranges are the definitions': none of these is negative.

@@ -8,7 +8,7 @@ use broker_metadata::MetadataCache;
 use bytes::Bytes;
 use common::ids::OwnerId;
 use common::metadata::MetadataImage;
-use common::metadata::tier::{Owner, TIER_LEVEL, TierProposal};
+use common::metadata::tier::{Owner, TierProposal};
 use common::process::fault;
 use thiserror::Error;
 use tokio::sync::watch;
@@ -164,9 +164,7 @@ impl Ownership {
     async fn find_forgotten_owner(&self, store: Option<&Store>) -> Option<()> {
         let (store, mut images) = (store?, self.applied.watch());
         // Any other cluster without a tiered topic must leave the store alone.
-        let restored = images.wait_for(|image| {
-            image.metadata_level() >= TIER_LEVEL && image.writer_chains.forgotten_at().is_some()
-        });
+        let restored = images.wait_for(|image| image.writer_chains.forgotten_at().is_some());
         let cluster_id = restored.await.ok()?.cluster_id.clone()?;
         let mut pauses = store.pauses();
         loop {

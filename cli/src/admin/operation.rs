@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::metadata::features::METADATA_FEATURE;
-use common::metadata::operations::STORED_OPERATIONS_LEVEL;
 use kagami_mirror::operation::loss::{LossKind, Losses};
 use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::sides::borrowed_configs::lift_command;

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use broker::tier::points::rebuild::FoundPoint;
+use broker_tier::points::rebuild::FoundPoint;
 use clap::Args;
 use common::ids::{TopicId, TopicIdPartition};
 use common::mirror_state::SourceGone;

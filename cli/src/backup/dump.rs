@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use broker::tier::points::format::GroupKind;
-use broker::tier::points::held::groups_of;
-use broker::tier::points::rebuild::FoundPoint;
+use broker_tier::points::format::GroupKind;
+use broker_tier::points::held::groups_of;
+use broker_tier::points::rebuild::FoundPoint;
 use clap::{ArgGroup, Args};
 use common::topic_patterns::TopicPatterns;
 use common::words::some_of;

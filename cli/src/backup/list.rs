@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::tier::moment::{Moment, is_saved};
-use broker::tier::points::reading::{ReadError, StoredPoint};
-use broker::tier::reader::history::History as Log;
+use broker_tier::moment::{Moment, is_saved};
+use broker_tier::points::reading::{ReadError, StoredPoint};
+use broker_tier::reader::history::History as Log;
 use clap::Args;
 use common::ids::TopicIdPartition;
 use common::metadata::MetadataImage;

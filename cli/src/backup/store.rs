@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use broker::tier::points::rebuild::find;
+use broker_tier::points::rebuild::find;
 use clap::Args;
 use common::metadata::tier::LossCause;
 use common::words::{clock, flag, number, quoted, rfc3339};

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::metadata::operations::STORED_OPERATIONS_LEVEL;
 use kagami_report::status::Status;
 use protocol::ApiKey;
 use protocol::mirror::DescribeMirrorOperationsRequest;

@@ -5,7 +5,7 @@ mod private;
 
 use std::path::{Path, PathBuf};
 
-use broker::tier::store::Store;
+use broker_tier::store::Store;
 use clap::Args;
 use common::config::remote_store::StoreConfig;
 use common::config::witness_store;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use broker::tier::store::{Store, StoreError};
+use broker_tier::store::{Store, StoreError};
 use common::ids::TopicIdPartition;
 use common::names::is_valid_topic_name;
 use common::topic_patterns::TopicPatterns;

@@ -1,10 +1,10 @@
 //! How a failed read of a backup ends the command.
 
-use broker::tier::objects::ObjectError;
-use broker::tier::points::reading::ReadError;
-use broker::tier::points::rebuild::FindError;
-use broker::tier::reader::history::Unread;
-use broker::tier::store::StoreError;
+use broker_tier::objects::ObjectError;
+use broker_tier::points::reading::ReadError;
+use broker_tier::points::rebuild::FindError;
+use broker_tier::reader::history::Unread;
+use broker_tier::store::StoreError;
 
 use crate::failure::Failure;
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use broker::tier::points::format::{PointName, Summary, TieredTopic};
-use broker::tier::points::wipes::{Cause, Loss};
+use broker_tier::points::format::{PointName, Summary, TieredTopic};
+use broker_tier::points::wipes::{Cause, Loss};
 use common::ids::{MetadataOffset, Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::tier::LossCause;
@@ -197,7 +197,7 @@ impl History {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use broker::tier::points::wipes::{Retention, Watch, WatchedTopic};
+    use broker_tier::points::wipes::{Retention, Watch, WatchedTopic};
     use common::ids::{OwnerId, Term};
     use common::metadata::tier::Owner;
     use uuid::Uuid;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use broker::tier::points::account::Account;
+use broker_tier::points::account::Account;
 use common::config::mirror::topics::StandingPatterns;
 use common::ids::{TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;

@@ -11,7 +11,7 @@ pub mod history;
 pub mod judge;
 pub mod reading;
 
-pub use broker::tier::points::wipes::is_deleted_at_source;
+pub use broker_tier::points::wipes::is_deleted_at_source;
 use common::config::mirror::start::since_epoch_ms;
 use common::metadata::image::TopicImage;
 use common::metadata::min_isr::COORDINATOR_TOPICS;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use broker::tier::points::folders::whole_catalog;
-use broker::tier::points::held;
-use broker::tier::points::reading::{ReadError, StoredPoint, summary};
-use broker::tier::points::rebuild::losses::{Losses, leave_out_lost};
-use broker::tier::points::rebuild::{FoundPoint, find};
-use broker::tier::store::Store;
+use broker_tier::points::folders::whole_catalog;
+use broker_tier::points::held;
+use broker_tier::points::reading::{ReadError, StoredPoint, summary};
+use broker_tier::points::rebuild::losses::{Losses, leave_out_lost};
+use broker_tier::points::rebuild::{FoundPoint, find};
+use broker_tier::store::Store;
 use common::ids::{Offset, TopicIdPartition};
 use common::metadata::tier::HeldTopics;
 use common::metadata::{MetadataImage, snapshot};

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use broker::tier::points::folders::describe_bucket;
-use broker::tier::store::Store;
+use broker_tier::points::folders::describe_bucket;
+use broker_tier::store::Store;
 use protocol::restore::DescribeRestorePointsResponse;
 
 use crate::failure::Failure;

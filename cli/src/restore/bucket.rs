@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use broker::tier::objects::{ObjectError, Objects, Rates};
-use broker::tier::points::ends::first_reaching;
-use broker::tier::reader::history::History;
+use broker_tier::objects::{ObjectError, Objects, Rates};
+use broker_tier::points::ends::first_reaching;
+use broker_tier::reader::history::History;
 use common::metadata::image::ConfigMap;
 
 use super::backup::{Ages, Gaps, SavedPartition};

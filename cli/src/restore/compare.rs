@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
-use broker::log::UNPACKED_CEILING_BYTES;
-use broker::mirror::to_kafka::push::Route;
+use broker_log::UNPACKED_CEILING_BYTES;
+use broker_mirroring::to_kafka::push::Route;
 use bytes::Bytes;
 use common::ids::Offset;
 use common::process::fault;

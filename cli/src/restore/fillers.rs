@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use broker::mirror::to_kafka::push::{Event, Load, Route};
+use broker_mirroring::to_kafka::push::{Event, Load, Route};
 use bytes::Bytes;
 use common::process::fault;
 use common::words::number;

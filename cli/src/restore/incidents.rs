@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use broker::tier::points::rebuild::FoundPoint;
+use broker_tier::points::rebuild::FoundPoint;
 use common::ids::{TopicId, TopicIdPartition};
 use common::metadata::tier::LossCause;
 use kagami_mirror::reason::bearing::Lack;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use broker::mirror::to_kafka::push::{Event, Lines, Load, Route, Target, Want};
+use broker_mirroring::to_kafka::push::{Event, Lines, Load, Route, Target, Want};
 use common::client::{Connection, Dialer};
 use common::config::HostPort;
 use common::ids::LeaderEpoch;

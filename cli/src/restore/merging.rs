@@ -3,8 +3,8 @@
 
 use std::borrow::Cow;
 
-use broker::log::unpacked;
-use broker::mirror::to_kafka::push::held::{AbortedSpans, Rebuilt, content_of};
+use broker_log::unpacked;
+use broker_mirroring::to_kafka::push::held::{AbortedSpans, Rebuilt, content_of};
 use bytes::{Bytes, BytesMut};
 use protocol::record_batch::{Batch, BatchHeader, Records, TimestampType, batches, check_crc};
 

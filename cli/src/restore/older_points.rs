@@ -1,10 +1,10 @@
 //! Searches the older restore points: for one that has the topics, and for one that has what the chosen point lacks.
 
-use broker::tier::points::format::{Summary, TieredTopic};
-use broker::tier::points::reading::{self, ReadError};
-use broker::tier::points::rebuild::losses::Losses;
-use broker::tier::points::rebuild::{FindError, FoundPoint, find, whole_point};
-use broker::tier::store::Store;
+use broker_tier::points::format::{Summary, TieredTopic};
+use broker_tier::points::reading::{self, ReadError};
+use broker_tier::points::rebuild::losses::Losses;
+use broker_tier::points::rebuild::{FindError, FoundPoint, find, whole_point};
+use broker_tier::store::Store;
 use common::ids::TopicId;
 use common::words::some_of;
 use futures::{StreamExt, stream};

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use broker::tier::moment::is_saved;
-use broker::tier::points::ends::{WantedEnd, survey};
-use broker::tier::points::older::Search;
-use broker::tier::points::rebuild::defaults::{self, SavedDefaults};
+use broker_tier::moment::is_saved;
+use broker_tier::points::ends::{WantedEnd, survey};
+use broker_tier::points::older::Search;
+use broker_tier::points::rebuild::defaults::{self, SavedDefaults};
 
-use broker::tier::points::rebuild::losses::{Losses, leave_out_lost};
-use broker::tier::points::rebuild::{FoundPoint, whole_point};
+use broker_tier::points::rebuild::losses::{Losses, leave_out_lost};
+use broker_tier::points::rebuild::{FoundPoint, whole_point};
 use common::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;

@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use broker::mirror::to_kafka::push::held::Held;
-use broker::mirror::to_kafka::push::{
+use broker_mirroring::to_kafka::push::held::Held;
+use broker_mirroring::to_kafka::push::{
     Action, Event, Load, LocalRead, Prepared, Push, Step, Terms, Wait, Want,
 };
 use common::ids::LeaderEpoch;

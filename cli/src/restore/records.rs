@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use broker::log::AbortedTransaction;
-use broker::mirror::to_kafka::push::held::{AbortedSpans, Held};
-use broker::tier::reader::aborted::ends_of_transactions;
-use broker::tier::reader::history::{History, Unread};
+use broker_log::AbortedTransaction;
+use broker_mirroring::to_kafka::push::held::{AbortedSpans, Held};
+use broker_tier::reader::aborted::ends_of_transactions;
+use broker_tier::reader::history::{History, Unread};
 use bytes::{Bytes, BytesMut};
 use common::ids::Offset;
 use common::metadata::tier::PartitionTier;

@@ -6,12 +6,12 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use broker::tier::moment::Moment;
-use broker::tier::points::format::{GROUP_KINDS_LEVEL, GroupKind, PointName, SavedGroup, Section};
-use broker::tier::points::held::groups_of;
-use broker::tier::points::reading::{self, ReadError, StoredPoint};
-use broker::tier::points::rebuild::FoundPoint;
-use broker::tier::points::rebuild::groups::SavedAt;
+use broker_tier::moment::Moment;
+use broker_tier::points::format::{GROUP_KINDS_LEVEL, GroupKind, PointName, SavedGroup, Section};
+use broker_tier::points::held::groups_of;
+use broker_tier::points::reading::{self, ReadError, StoredPoint};
+use broker_tier::points::rebuild::FoundPoint;
+use broker_tier::points::rebuild::groups::SavedAt;
 use common::config::mirror::MirrorGroups;
 use common::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;

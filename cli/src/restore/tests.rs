@@ -1,8 +1,8 @@
 use std::collections::BTreeSet;
 use std::slice;
 
-use broker::log::AbortedTransaction;
-use broker::mirror::to_kafka::push::held::AbortedSpans;
+use broker_log::AbortedTransaction;
+use broker_mirroring::to_kafka::push::held::AbortedSpans;
 use common::ids::{Offset, ProducerId};
 use common::metadata::image::ConfigMap;
 use common::metadata::tier::PartitionTier;

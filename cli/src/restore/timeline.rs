@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::rc::Rc;
 
-use broker::tier::points::format::Summary;
-use broker::tier::points::reading::{ReadError, summary};
+use broker_tier::points::format::Summary;
+use broker_tier::points::reading::{ReadError, summary};
 use common::ids::{Offset, TopicId};
 use futures::{StreamExt, stream};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use broker::tier::points::reading::StoredPoint;
+use broker_tier::points::reading::StoredPoint;
 use common::metadata::MetadataImage;
 use common::security::acl::Acl;
 use common::words::{count, rfc3339, some_of};

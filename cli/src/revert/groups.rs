@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::tier::points::format::GroupKind;
-use broker::tier::points::held::groups_of;
+use broker_tier::points::format::GroupKind;
+use broker_tier::points::held::groups_of;
 use common::metadata::tier::LossCause;
 use common::words::{count, rfc3339, some_of, total};
 use protocol::messages::ListGroupsRequest;

@@ -12,8 +12,8 @@ mod keys;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use broker::tier::points::reading::interval_ms;
-use broker::tier::points::rebuild::{FoundPoint, find};
+use broker_tier::points::reading::interval_ms;
+use broker_tier::points::rebuild::{FoundPoint, find};
 use clap::{ArgGroup, Args};
 use common::words::{clock, flag, rfc3339};
 use serde_json::{Value, json};

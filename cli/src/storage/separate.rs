@@ -1,6 +1,6 @@
 //! `kagami storage separate`: gives a clone of a cluster's disks its own cluster id, one stopped node at a time.
 
-use broker::metadata::separation::StoppedBroker;
+use broker_metadata::separation::StoppedBroker;
 use common::config::Properties;
 use controller::recovery::StoppedController;
 

@@ -5,8 +5,8 @@ use std::io::{BufReader, Cursor, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use broker::tier::format::{FOOTER_BYTES, Trailer, unpack};
-use broker::tier::paths::ObjectName;
+use broker_tier::format::{FOOTER_BYTES, Trailer, unpack};
+use broker_tier::paths::ObjectName;
 use clap::Args;
 use protocol::record_batch::{
     Batch, BatchError, BatchHeader, HEADER_BYTES, Records, check_crc, read_end_txn_marker,
@@ -159,7 +159,7 @@ fn print_batch(batch: &Batch<'_>, lines: &mut Lines) -> Result<(), Damage> {
     }
     let marker = header.is_control().then(|| read_end_txn_marker(batch)).transpose()?;
     let marker = marker.map(|end| end.map_or("other", |end| if end.committed { "commit" } else { "abort" }));
-    let body = broker::log::unpacked(header.compression()?, batch.body(), MOST_BATCH_BYTES)?;
+    let body = broker_log::unpacked(header.compression()?, batch.body(), MOST_BATCH_BYTES)?;
     for record in Records::new(&body, header.records_count) {
         lines.print(&Row { header, record: record? }, marker);
     }

@@ -122,7 +122,7 @@ const KEYS: &[ConfigDef] = &[
         super::tiering::BACKUP_COMPACTED,
         ValueType::Boolean,
         Some("false"),
-        "Whether restore points hold the compacted topics too. It takes effect at metadata level 5.",
+        "Whether restore points hold the compacted topics too.",
     ),
     ConfigDef::new(
         "quorum.listener",

@@ -14,7 +14,6 @@ use crate::expression::{
     Alternative, Expression, ExpressionError, PROGRAM_BYTES, check_classes, split_expressions,
 };
 use crate::metadata::MetadataImage;
-pub use crate::metadata::drill_writes::TRUE_OFFSETS_LEVEL;
 use crate::metadata::record::ConfigResourceType;
 
 mod compiled;
@@ -66,8 +65,6 @@ const LISTS_OF_EXPRESSIONS: &[&str] = &[
     users::EXCLUDE,
     users::INCLUDE,
 ];
-/// A broker of metadata level 3 cannot use a mirror that has one of these keys.
-pub const KEYS_OF_LEVEL_4: &[&str] = &[users::INCLUDE, users::EXCLUDE, quotas::INCLUDE];
 
 /// All keys that a mirror can have.
 pub static MIRROR_CONFIGS: &[ConfigDef] = &[
@@ -437,23 +434,6 @@ pub fn list_items<'a>(key: &str, value: &'a str) -> Vec<&'a str> {
         quotas::INCLUDE => split_expressions(value).collect(),
         _ => split_list(value).collect(),
     }
-}
-
-/// What a broker of metadata level 2 would refuse in this valid value.
-pub fn beyond_level_2(key: &str, value: &str) -> Option<&'static str> {
-    if [failback::TRUNCATION_ENABLE, start::START_OFFSET, start::SKIP_OLD_FORMAT, GROUPS_WAIT_EXCLUDE]
-        .contains(&key)
-        || synchronous::KEYS.contains(&key)
-    {
-        return Some("this key");
-    }
-    if issued::needs_issued_logins(key, value) {
-        return Some("this login");
-    }
-    if key == TRUSTED {
-        return (value.len() > MAX_VALUE_BYTES).then_some("a truststore of more than 65536 bytes");
-    }
-    (!split_list(value).eq(list_items(key, value))).then_some("a comma within an item of a list")
 }
 
 /// The check of this value compiles at most as much as so many regular expressions of the largest size.

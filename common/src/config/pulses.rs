@@ -2,8 +2,6 @@
 //! failover does not fence a broker during the *lease* after a pulse. The interval and the lease follow from
 //! `broker.session.timeout.ms`, so brokers and controllers agree on them (ADR 95).
 
-/// A broker whose program knows this metadata level sends pulses, and keeps to the lease.
-pub const PULSES_LEVEL: i16 = 4;
 /// So long a broker waits for the answer to a pulse.
 pub const PULSE_TIMEOUT_MS: u64 = 2_000;
 const LONGEST_INTERVAL_MS: u64 = 500;

@@ -14,8 +14,6 @@ pub const TIER_NEW_TOPICS: &str = "log.remote.storage.enable";
 pub const BACKUP_COMPACTED: &str = "remote.log.backup.compacted.enable";
 
 const COMPRESSION: &str = "remote.log.compression.type";
-/// The metadata level from which all brokers read compressed objects.
-const COMPRESSION_LEVEL: i16 = 7;
 
 /// Each site decides for itself where it keeps a topic. No mirror copies, removes, pushes or compares these keys.
 pub fn belongs_to_site(topic_key: &str) -> bool {
@@ -42,7 +40,7 @@ pub(super) const BROKER_KEYS: &[ConfigDef] = &[
         ValueType::OneOf(&["backups", "zstd", "none"]),
         Some("backups"),
         "Whether uploads are compressed with zstd where that pays. With backups, only those of mirrors that have \
-         mirror.purpose=backup are. It needs metadata level 7.",
+         mirror.purpose=backup are.",
     ),
     ConfigDef::new(
         "remote.log.manager.copy.max.bytes.per.second",
@@ -128,9 +126,8 @@ pub enum ObjectCompression {
 }
 
 impl ObjectCompression {
-    pub fn applies(self, level: i16, is_backup: bool) -> bool {
-        level >= COMPRESSION_LEVEL
-            && (self == ObjectCompression::All || (self == ObjectCompression::Backups && is_backup))
+    pub fn applies(self, is_backup: bool) -> bool {
+        self == ObjectCompression::All || (self == ObjectCompression::Backups && is_backup)
     }
 }
 

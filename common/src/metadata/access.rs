@@ -4,21 +4,14 @@
 
 use std::sync::Arc;
 
+use super::features::FLOOR_LEVEL;
 use super::fields::{Field, Reader, Writer, codes, fields};
 use super::quotas::{Entity, Quota};
 use super::record::MetadataRecord;
-use super::setting_gaps::{SETTINGS_LEVEL, SettingGaps};
+use super::setting_gaps::SettingGaps;
 use crate::security::acl::Acl;
 use crate::security::sasl::ScramHash;
 
-/// The first metadata level that stores the gaps and the copied quotas.
-pub const ACCESS_LEVEL: i16 = 4;
-/// From this level on, the gaps include `own` and `users.other_iterations`.
-const OWN_GAPS_LEVEL: i16 = 5;
-/// From this level on, they include `clients`.
-const CLIENT_GAPS_LEVEL: i16 = 6;
-/// From this level on, they include `features.listeners`.
-const LISTENER_GAPS_LEVEL: i16 = 7;
 /// From this level on, they include `rules`.
 const RULES_LEVEL: i16 = 8;
 
@@ -41,18 +34,6 @@ pub struct AccessGaps {
 impl AccessGaps {
     pub fn storable_at(&self, level: i16) -> AccessGaps {
         let mut gaps = self.clone();
-        if level < OWN_GAPS_LEVEL {
-            (gaps.own, gaps.users.other_iterations) = Default::default();
-        }
-        if level < CLIENT_GAPS_LEVEL {
-            gaps.clients.clear();
-        }
-        if level < LISTENER_GAPS_LEVEL {
-            gaps.features.listeners.clear();
-        }
-        if level < SETTINGS_LEVEL {
-            gaps.settings = SettingGaps::default();
-        }
         gaps.rules.take_if(|_| level < RULES_LEVEL);
         gaps
     }
@@ -214,8 +195,8 @@ fields!(AccessChanges { gaps, quotas });
 
 impl AccessChanges {
     pub fn to_bytes(&self) -> Vec<u8> {
-        // Later fields are written only if they are set, so an older controller can read the rest.
-        let mut out = Writer::new(ACCESS_LEVEL);
+        // Later fields are written only if they are set, so a controller of the last release can read the rest.
+        let mut out = Writer::new(FLOOR_LEVEL);
         self.put(&mut out);
         out.into_bytes()
     }

@@ -42,7 +42,7 @@ pub enum Effect {
     EndsDrill,
     /// The resume with which the timer ends a pause.
     EndsPause,
-    /// A failover that has made a drill final. Below level 4 it is `Plain`.
+    /// A failover that has made a drill final.
     MakesDrillFinal,
 }
 

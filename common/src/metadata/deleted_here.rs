@@ -8,8 +8,6 @@ use super::record::MetadataRecord;
 use crate::ids::TopicId;
 use crate::security::acl::Acl;
 
-/// The first metadata level that records deletions, and the consent to repeat them at Kafka.
-pub const CARRY_OVER_LEVEL: i16 = 4;
 /// A deletion beyond these limits is not recorded, so Kafka keeps that group or ACL.
 const MOST_ENTRIES: usize = 50_000;
 const LONGEST_GROUP_BYTES: usize = 512;
@@ -114,7 +112,6 @@ impl MetadataImage {
     }
 
     fn as_allowed(&self, records: impl Iterator<Item = MetadataRecord>) -> Vec<MetadataRecord> {
-        let room = if self.metadata_level() >= CARRY_OVER_LEVEL { self.deleted_here.room() } else { 0 };
-        records.take(room).collect()
+        records.take(self.deleted_here.room()).collect()
     }
 }

@@ -8,7 +8,6 @@ use super::fields::fields;
 use super::mirrors::OffsetRange;
 use super::start_points::ChosenStarts;
 
-pub const DELETIONS_LEVEL: i16 = 4;
 /// The stored form of [`OwnRetention`] depends on this order.
 const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
 

@@ -5,8 +5,6 @@ use super::delta::MetadataDelta;
 use super::fields::codes;
 use super::image::MetadataImage;
 
-/// The first metadata level with `MirrorMode::detachment`.
-pub const DETACHMENT_LEVEL: i16 = 5;
 /// The verb of the history entry that a clone writes for each of its mirrors.
 pub const SEPARATE: &str = "separate";
 
@@ -41,7 +39,7 @@ impl MetadataImage {
         Ok(())
     }
 
-    /// A clone that rehearses an upgrade starts below `DETACHMENT_LEVEL`, where only the history can store the mark.
+    /// A clone that was made below metadata level 5 has the mark only in its history.
     fn history_shows_clone(&self, mirror: &str) -> bool {
         let mut origins =
             self.commands.iter().filter(|entry| matches!(entry.verb.as_str(), "create" | SEPARATE));

@@ -3,9 +3,6 @@
 use super::image::{MetadataImage, TopicImage};
 use super::loss_kinds::LossKinds;
 
-/// From this metadata level on, an offset of a copy can store its writer and the copy's log start (ADR 79).
-pub const TRUE_OFFSETS_LEVEL: i16 = 4;
-
 /// Whether the log may hold records that a cut will take: in a drill, and from its undo until the PREPARING cut. The
 /// cuts at both ends of that time raise the leader epoch, so no fetch outlasts the answer that has allowed it.
 pub fn are_records_withheld(image: &MetadataImage, topic: &TopicImage, partition: i32) -> bool {
@@ -29,8 +26,6 @@ pub enum OffsetWriter {
 /// An undo lowers the offsets of a test, and keeps them. The consumers of a test often outlive the undo.
 pub fn is_left_by_test(image: &MetadataImage, topic: &TopicImage, writer: OffsetWriter) -> bool {
     let undo = topic.mirror.as_ref().filter(|of| of.undo && !of.removed);
-    // At a lower level no offset tells its writer.
-    let undo = undo.filter(|_| image.metadata_level() >= TRUE_OFFSETS_LEVEL);
     match (undo, writer) {
         (Some(undo), OffsetWriter::Client(began)) => began < Some(undo.association.0),
         _ => false,

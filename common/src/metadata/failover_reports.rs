@@ -12,7 +12,6 @@ use protocol::mirror::transactions::{AwaitedTransaction, CopiedCommit};
 use super::fields::{codes, fields};
 use super::record::MetadataRecord;
 
-pub const FAILOVER_REPORTS_LEVEL: i16 = 4;
 const KEPT_REPORTS: usize = 100;
 /// The names, partitions and commits that the reports list together. The newest report always stays.
 const KEPT_ITEMS: usize = 50_000;

@@ -13,8 +13,8 @@ use super::record::MetadataRecord;
 pub const METADATA_FEATURE: &str = "kagami.metadata.version";
 /// The newest level of it that this program knows. A new cluster starts with it.
 pub const METADATA_LEVEL: i16 = 8;
-/// The level of the last release. Each new record or field belongs to a higher level.
-pub const RELEASED_METADATA_LEVEL: i16 = 7;
+/// The level of the last release, below which no cluster runs (`floor`). Each new record or field has a higher one.
+pub const FLOOR_LEVEL: i16 = 7;
 /// Level 1 allows the consumer protocol (KIP-848).
 pub const GROUP_FEATURE: &str = "group.version";
 /// Level 1 brings flexible records. From level 2 on, each end of a transaction raises the epoch (KIP-890).
@@ -33,7 +33,7 @@ pub struct Feature {
 /// All features of brokers and controllers. `metadata.version` 33 is that of Kafka 4.4; its clients ask for it.
 pub const FEATURES: &[Feature] = &[
     Feature { name: "metadata.version", lowest: 33, highest: 33 },
-    Feature { name: METADATA_FEATURE, lowest: 1, highest: METADATA_LEVEL },
+    Feature { name: METADATA_FEATURE, lowest: FLOOR_LEVEL, highest: METADATA_LEVEL },
     Feature { name: GROUP_FEATURE, lowest: 0, highest: 1 },
     Feature { name: TRANSACTION_FEATURE, lowest: 0, highest: 2 },
     Feature { name: SHARE_FEATURE, lowest: 0, highest: 2 },

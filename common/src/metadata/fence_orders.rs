@@ -11,9 +11,6 @@ use super::fields::{codes, fields};
 use super::record::MetadataRecord;
 use crate::ids::{MetadataOffset, TopicId};
 
-/// The first level of `kagami.metadata.version` that has this record.
-pub const FENCE_ORDERS_LEVEL: i16 = 4;
-
 /// By mirror. An entry ends with its mirror.
 pub type FenceOrders = imbl::OrdMap<Arc<str>, Arc<FenceOrder>>;
 

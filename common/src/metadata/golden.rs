@@ -1021,7 +1021,7 @@ fn every_record_has_a_file_with_its_bytes() {
         let level = level.unwrap_or_else(|| panic!("{name} needs a higher level than METADATA_LEVEL"));
         let file = format!("{number:04}-{name}@{level}.hex");
         assert!(
-            level > super::features::RELEASED_METADATA_LEVEL || folder().join(&file).exists(),
+            level > super::features::FLOOR_LEVEL || folder().join(&file).exists(),
             "level {level} is released, so what is new in {name} belongs to level {METADATA_LEVEL}"
         );
         check(&file, &write(sample, level).unwrap());

@@ -10,8 +10,6 @@ use crate::ids::{BrokerId, DirectoryId};
 use crate::mirror_state::MIRROR_STATE_TOPIC;
 use crate::words::some_of;
 
-pub const IMPAIRMENTS_LEVEL: i16 = 4;
-
 /// The default is a healthy broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Impairment {

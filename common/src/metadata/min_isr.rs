@@ -9,7 +9,6 @@ use super::record::{ConfigResource, ConfigResourceType, MetadataRecord};
 use crate::mirror_state::MIRROR_STATE_TOPIC;
 use crate::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 
-pub const FEWER_REPLICAS_LEVEL: i16 = 4;
 pub const MIN_INSYNC_REPLICAS_CONFIG: &str = "min.insync.replicas";
 /// A failover needs the first of these topics, and the applications need the others afterwards.
 pub const COORDINATOR_TOPICS: [&str; 4] =

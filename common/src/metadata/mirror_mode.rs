@@ -7,6 +7,7 @@ use std::sync::Arc;
 use protocol::mirror::mirror_commands as wire;
 use uuid::Uuid;
 
+use super::floor::DELETED_TOPICS_LEVEL;
 use crate::ids::{Association, TopicId};
 
 use super::delta::MetadataDelta;
@@ -16,12 +17,6 @@ use super::image::{MetadataImage, TopicImage};
 use super::record::MetadataRecord;
 use super::synchronous::SyncMode;
 
-/// The first metadata level with pauses, drills, patterns and the history.
-pub const OPERATIONS_LEVEL: i16 = 2;
-/// The first metadata level that keeps a typed answer, and an overdue pause.
-pub const CONSENT_LEVEL: i16 = 3;
-/// The first metadata level at which a drill runs a client, and marks the offsets of new groups (ADR 132).
-pub const DRILL_TESTS_LEVEL: i16 = 5;
 const REMEMBERED_DELETIONS: usize = 100_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -198,7 +193,7 @@ impl MetadataImage {
         id: TopicId,
         delta: &mut MetadataDelta,
     ) -> Result<(), String> {
-        if self.metadata_level() < OPERATIONS_LEVEL || self.mirrors.is_empty() {
+        if self.metadata_level() < DELETED_TOPICS_LEVEL || self.mirrors.is_empty() {
             return Ok(());
         }
         self.deleted_topics.add(id);

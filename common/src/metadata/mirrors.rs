@@ -61,9 +61,6 @@ pub struct TopicMirror {
     pub refused_partition_count: i32,
 }
 
-/// The first metadata level with `TopicMirror::refused_partition_count`.
-pub const REFUSED_GROWTH_LEVEL: i16 = 5;
-
 fields!(TopicMirror {
     mirror, removed, association, recopy, delete_local, source_gone, @2 undo, @2 no_salvage, @5 was_detached,
     @5 refused_partition_count

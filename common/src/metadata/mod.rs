@@ -29,6 +29,7 @@ pub mod fence_orders;
 pub mod fences;
 mod fields;
 pub mod first_release;
+pub mod floor;
 pub mod high_epochs;
 pub mod image;
 pub mod impairments;

@@ -8,7 +8,6 @@ use super::record::BrokerRegistration;
 use super::record::ConfigResourceType;
 use crate::ids::{BrokerId, TopicIdPartition};
 
-pub const MOVES_LEVEL: i16 = 4;
 pub const DRAINED_BROKERS: &str = "drained.brokers";
 pub const REASSIGNMENT_RATE: &str = "reassignment.throttled.rate";
 

@@ -24,10 +24,6 @@ use uuid::Uuid;
 use super::fields::{Field, FieldError, Reader, Writer, codes, fields};
 use super::record::MetadataRecord;
 
-/// The first metadata level that stores operations.
-pub const STORED_OPERATIONS_LEVEL: i16 = 3;
-/// From this level on, every controller tells a release as done only when the leaders have confirmed it.
-pub const CONFIRMED_LEVEL: i16 = 4;
 /// The code of the reason that `MirrorOperation::had_probe_accepted` looks for.
 pub const PROBE_ACCEPTED: &str = "probe_accepted";
 /// Dry runs count apart, so a script that previews in a loop pushes out no real operation.

@@ -5,12 +5,10 @@
 use std::sync::Arc;
 
 use super::fields::{codes, fields};
+use super::floor::PAIRS_LEVEL;
 use super::image::MetadataImage;
 use super::roles::{Cause, FirstSource, Role, Roles, SiteRole};
 use crate::ids::MetadataOffset;
-
-/// The first level of `kagami.metadata.version` at which a role names its mirror at each site.
-pub const PAIRS_LEVEL: i16 = 5;
 
 /// A name is unique only within one cluster, so a pair is known by its two ends.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,10 +26,9 @@ fields!(MirrorPair { id, local, remote, first_source });
 codes!(FirstSource { 0 Unknown, 1 ThisCluster, 2 Peer });
 
 impl MirrorPair {
-    /// For a role that the next batch stores. `None`: the metadata level is too low.
-    pub fn begin(image: &MetadataImage, name: &str, first_source: FirstSource) -> Option<MirrorPair> {
-        let pair = || MirrorPair { id: id(name, image.offset.next()), first_source, ..MirrorPair::default() };
-        (image.metadata_level() >= PAIRS_LEVEL).then(pair)
+    /// For a role that the next batch stores.
+    pub fn begin(image: &MetadataImage, name: &str, first_source: FirstSource) -> MirrorPair {
+        MirrorPair { id: id(name, image.offset.next()), first_source, ..MirrorPair::default() }
     }
 
     /// For a role that has only its names. The replay of an upgrade calls this, so its results must never change.

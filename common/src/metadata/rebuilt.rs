@@ -9,9 +9,6 @@ use super::fields::fields;
 use super::image::MetadataImage;
 use super::tier::RestorePoint;
 
-/// A rebuild raises `kagami.metadata.version` to this level.
-pub const REBUILT_LEVEL: i16 = 5;
-
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Rebuilt {
     /// Of the point's snapshot.

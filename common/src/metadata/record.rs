@@ -27,8 +27,7 @@ use super::fields::{FieldError, Reader, Writer, put_field, take_field};
 use super::impairments::Impairment;
 pub use super::mirror_mode::MirrorMode;
 pub use super::mirrors::{
-    CreatedMirror, Cut, CutKind, MirrorImage, OffsetRange, PartitionMirror, REFUSED_GROWTH_LEVEL, Release,
-    TopicMirror,
+    CreatedMirror, Cut, CutKind, MirrorImage, OffsetRange, PartitionMirror, Release, TopicMirror,
 };
 use super::operations::MirrorOperation;
 use super::pushes::TopicPush;

@@ -14,9 +14,6 @@ use super::pairs::MirrorPair;
 use super::record::MetadataRecord;
 use crate::ids::{MetadataOffset, TopicId};
 
-/// The first level of `kagami.metadata.version` that has these records.
-pub const ROLES_LEVEL: i16 = 4;
-
 /// How a site has come to its role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Cause {

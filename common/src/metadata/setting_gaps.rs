@@ -7,8 +7,6 @@ use super::access::Hidden;
 use super::configs::ConfigMap;
 use super::fields::fields;
 
-/// The first metadata level that stores these gaps, and that knows `mirror.settings.exclude`.
-pub const SETTINGS_LEVEL: i16 = 6;
 /// In place of a number of groups: the source has failed to list or to describe them.
 pub const GROUPS_UNLISTED: u32 = u32::MAX;
 

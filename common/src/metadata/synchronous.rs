@@ -15,8 +15,6 @@ use super::record::MetadataRecord;
 use super::witness::{Agreement, Held, Offer};
 use crate::ids::{Association, CutId, MetadataOffset, TopicId, TopicIdPartition};
 
-/// The first level of `kagami.metadata.version` that has these records.
-pub const SYNCHRONOUS_LEVEL: i16 = 3;
 /// A mixed topic is named so long after its last transaction. Its time is renewed only now and then.
 pub const MIXED_TOPIC_STAYS_MS: i64 = 24 * 3_600_000;
 /// Further names are left out.

@@ -3,12 +3,11 @@
 
 use std::sync::Arc;
 
+use super::features::FLOOR_LEVEL;
 use super::fields::{Field, Reader, Writer, fields};
 use super::image::{ConfigMap, MetadataImage};
 use super::record::MetadataRecord;
 use crate::ids::TopicId;
-
-pub const UNCOPIED_LEVEL: i16 = 6;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UncopiedSettings {
@@ -28,7 +27,7 @@ impl UncopiedSettings {
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = Writer::new(UNCOPIED_LEVEL);
+        let mut out = Writer::new(FLOOR_LEVEL);
         self.put(&mut out);
         out.into_bytes()
     }

@@ -10,12 +10,6 @@ use uuid::Uuid;
 
 use super::fields::{Field, FieldError, Reader, Writer, codes, fields};
 
-/// The first level of `kagami.metadata.version` that stores a sync period.
-pub const WITNESS_LEVEL: i16 = 5;
-
-/// From this level on the standby stores its count of lifts, and all its brokers know the rules W14 to W16.
-pub const HANDOVER_LEVEL: i16 = 6;
-
 const SHORTEST_HEAD_START_MS: i64 = 2_000;
 
 /// Each broker of the standby asks each broker of the source this often, also one that leads nothing.

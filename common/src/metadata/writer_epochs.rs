@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use super::fields::fields;
+use super::floor::WRITER_EPOCHS_LEVEL;
 use super::image::{MetadataImage, TopicImage};
 use super::record::MetadataRecord;
 use crate::ids::{MetadataOffset, TopicId};
 
-pub const WRITER_EPOCHS_LEVEL: i16 = 3;
 pub const LONGEST_CHAIN: usize = 16;
 
 /// A time in which one cluster took the writes of a topic.

@@ -137,6 +137,10 @@ impl Entrances {
         self.0.get(listener)
     }
 
+    pub fn any_tls(&self) -> Option<&TlsContext> {
+        self.0.values().find_map(|entrance| entrance.tls.as_ref())
+    }
+
     pub fn tls(&self, listener: &str) -> Option<&TlsContext> {
         self.get(listener)?.tls.as_ref()
     }

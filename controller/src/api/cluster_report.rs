@@ -8,7 +8,6 @@ use common::config::HostPort;
 use common::ids::BrokerId;
 use common::metadata::MetadataImage;
 use common::metadata::features::METADATA_FEATURE;
-use common::metadata::operations::STORED_OPERATIONS_LEVEL;
 use common::metadata::record::{BrokerRegistration, Endpoint};
 use common::process::concurrent::join_all;
 use common::security::acl::Resource;
@@ -102,8 +101,7 @@ async fn gather(
     })
 }
 
-/// The first of these brokers that may not know the image. A broker answers only when it has applied that image. A
-/// broker of a release without operations never answers, and so is not asked.
+/// The first of these brokers that may not know the image. A broker answers only when it has applied that image.
 pub async fn first_behind(
     context: &ApiContext,
     image: &MetadataImage,
@@ -113,13 +111,9 @@ pub async fn first_behind(
     let question =
         DescribeMirrorsRequest { mirror_names: Some(vec![StrBytes::default()]), ..Default::default() };
     let envelope = own_envelope(question);
-    let answers_questions = |broker: &BrokerRegistration| {
-        let levels = broker.features.get(METADATA_FEATURE);
-        !broker.fenced && levels.is_some_and(|(_, highest)| *highest >= STORED_OPERATIONS_LEVEL)
-    };
     let (mut asked, mut asking) = (Vec::new(), Vec::new());
     for (id, broker) in image.brokers.iter() {
-        if brokers.contains(id) && answers_questions(broker) {
+        if brokers.contains(id) && !broker.fenced {
             asked.push(id.0);
             asking.push(context.questions.ask(*id, envelope.clone(), image.offset));
         }

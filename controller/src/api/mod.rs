@@ -21,7 +21,6 @@ pub mod master_keys;
 pub mod mirror_reports;
 mod own_reasons;
 pub mod peers;
-pub mod producer_ids;
 pub mod propose_mirror;
 mod propose_tier;
 pub mod pulses;

@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 use super::connection::Connection;
 use super::{
     ApiContext, admin, alter_partition, assign_directories, lifecycle, log_ends, mirror_reports,
-    producer_ids, propose_mirror, propose_tier, pulses, relay, safe_stop, subscribe,
+    propose_mirror, propose_tier, pulses, relay, safe_stop, subscribe,
 };
 
 /// Serves all of them.
@@ -128,18 +128,6 @@ impl Controller for Services {
             request,
             "ReportLogEnds",
             log_ends::report(&self.context, request.into_inner()).await
-        )
-    }
-
-    async fn allocate_producer_ids(
-        &self,
-        request: Request<wire::AllocateProducerIdsRequest>,
-    ) -> Result<Response<wire::AllocateProducerIdsResponse>, Status> {
-        of_broker!(
-            self,
-            request,
-            "AllocateProducerIds",
-            producer_ids::allocate(&self.context, request.into_inner()).await
         )
     }
 

@@ -43,7 +43,6 @@ pub fn activate(
     records
 }
 
-const SKIPPING_LEVEL: i16 = 3;
 /// No controller commits so many batches, so offsets never overtake the clock. They stay exact in a JSON number.
 const OFFSETS_PER_MS: i64 = 1000;
 const LONGEST_RANDOM_STEP: u64 = 100_000;
@@ -54,14 +53,12 @@ fn is_recovery(before: Term, term: Term) -> bool {
     term.number().saturating_sub(before.number()) >= TERMS_SKIPPED
 }
 
-/// Where the offsets of a new term begin: above those of any past that the quorum has forgotten (ADR 53). `None`: the
-/// cluster's level allows no gap.
-pub fn first_offset(image: &MetadataImage, before: Term, term: Term, wall_ms: i64) -> Option<MetadataOffset> {
+/// Where the offsets of a new term begin: above those of any past that the quorum has forgotten (ADR 53).
+pub fn first_offset(image: &MetadataImage, before: Term, term: Term, wall_ms: i64) -> MetadataOffset {
     // The steps count if the clock is behind. The low digits of a term are random.
     let lost = if is_recovery(before, term) { OFFSETS_AFTER_RECOVERY } else { 0 };
     let least = image.offset.next().0.saturating_add(lost + (term.0 % LONGEST_RANDOM_STEP) as i64);
-    let first = MetadataOffset(least.max(wall_ms.saturating_mul(OFFSETS_PER_MS)));
-    (image.metadata_level() >= SKIPPING_LEVEL).then_some(first)
+    MetadataOffset(least.max(wall_ms.saturating_mul(OFFSETS_PER_MS)))
 }
 
 /// Lost elections of a partition are fewer than that.
@@ -81,7 +78,7 @@ pub fn raise_epochs(image: &MetadataImage, before: Term, term: Term) -> Vec<Meta
         let change = PartitionChange { leader_epoch: Some(leader_epoch), ..PartitionChange::default() };
         MetadataRecord::PartitionChange { topic_id, partition, change }
     });
-    raised.chain(mirror::sides::writer_epochs::forgotten(image)).chain(order::lapsed(image)).collect()
+    raised.chain([mirror::sides::writer_epochs::forgotten(image)]).chain(order::lapsed(image)).collect()
 }
 
 /// The cluster that a recovery or a restore has given up may still write into the bucket.
@@ -124,7 +121,7 @@ mod tests {
         let term = |numbers: u64| Term(image.term.0 + numbers * Term::STEP);
         assert_eq!(raise_epochs(&image, image.term, term(1)), vec![], "an ordinary election");
         let records = raise_epochs(&image, image.term, term(TERMS_SKIPPED));
-        assert_eq!(records.len(), 2);
+        assert_eq!(records.len(), 3);
         replay(&mut image, records);
         let after = &image.partition(TopicIdPartition::new(topic_id(1), 1)).unwrap().registration;
         assert_eq!(after.leader_epoch.0, before.leader_epoch.0 + EPOCHS_AFTER_RECOVERY);
@@ -148,14 +145,13 @@ mod tests {
     #[test]
     fn offsets_follow_the_clock_and_rise_also_if_the_clock_is_behind() {
         let mut image = MetadataImage::default();
-        assert_eq!(first_offset(&image, Term::ZERO, Term(7), 5), None, "older nodes read no gap");
         let records = activate(&image, &settings(), &mut Numbers::default());
         replay(&mut image, records);
         image.offset = MetadataOffset(9_000);
         for (term, wall_ms, expected) in
             [(7, 50, 50_000), (7, 5, 9_008), (8, -5, 9_009), (TERMS_SKIPPED * Term::STEP, 50, 100_009_001)]
         {
-            assert_eq!(first_offset(&image, Term::ZERO, Term(term), wall_ms), Some(MetadataOffset(expected)));
+            assert_eq!(first_offset(&image, Term::ZERO, Term(term), wall_ms), MetadataOffset(expected));
         }
     }
 }

@@ -33,7 +33,6 @@ fn rule(path: &str) -> Option<Rule> {
             | "AlterPartition"
             | "AssignReplicasToDirs"
             | "ReportLogEnds"
-            | "AllocateProducerIds"
             | "Forward"
             | "ProposeMirror"
             | "ProposeTier"

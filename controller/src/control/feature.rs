@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use common::ids::ControllerId;
+use common::metadata::features::FLOOR_LEVEL;
 use common::metadata::features::{FEATURES, KnownLevels, METADATA_FEATURE, known_levels, not_supported};
-use common::metadata::tier::TIER_LEVEL;
 use common::metadata::{MetadataImage, MetadataRecord, snapshot};
 use protocol::error_code::ErrorCode;
 
@@ -23,10 +23,12 @@ pub fn bootstrap(image: &MetadataImage) -> Vec<MetadataRecord> {
     records.collect()
 }
 
-/// A level in the image that this program does not know: it must not lead.
+/// A level in the image that this program does not know: it must not lead. A level below the floor is raised.
 pub fn unsupported(image: &MetadataImage) -> Option<String> {
     let known = known_levels();
-    image.features.iter().find_map(|(name, level)| {
+    let mut staying =
+        image.features.iter().filter(|(name, level)| *name != METADATA_FEATURE || **level > FLOOR_LEVEL);
+    staying.find_map(|(name, level)| {
         let reason = not_supported(&known, name, *level)?;
         Some(format!("feature {name} is at level {level}, and this program {reason}: upgrade it"))
     })
@@ -50,11 +52,6 @@ fn hindrance(image: &MetadataImage, controllers: &Controllers, name: &str, level
             )),
         })
     })
-}
-
-fn fits_level(image: &MetadataImage, level: i16) -> bool {
-    snapshot::fits_level(image, level)
-        && (level >= TIER_LEVEL || !super::tier::configs::any_needs_level(image))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,7 +105,9 @@ pub fn update(
             UpdateKind::SafeDowngrade if name == METADATA_FEATURE => {
                 return invalid("The logs may hold records that an older program cannot read.".to_owned());
             }
-            UpdateKind::UnsafeDowngrade if name == METADATA_FEATURE && !fits_level(image, *level) => {
+            UpdateKind::UnsafeDowngrade
+                if name == METADATA_FEATURE && !snapshot::fits_level(image, *level) =>
+            {
                 return invalid("The metadata holds facts that need the current level.".to_owned());
             }
             _ => {}
@@ -149,7 +148,8 @@ mod tests {
             ("metadata.version", 32, UpdateKind::UnsafeDowngrade),
             ("metadata.version", 0, UpdateKind::SafeDowngrade),
             (METADATA_FEATURE, METADATA_LEVEL + 1, UpdateKind::Upgrade),
-            (METADATA_FEATURE, 1, UpdateKind::SafeDowngrade),
+            (METADATA_FEATURE, FLOOR_LEVEL, UpdateKind::SafeDowngrade),
+            (METADATA_FEATURE, FLOOR_LEVEL - 1, UpdateKind::UnsafeDowngrade),
             ("group.version", 2, UpdateKind::Upgrade),
             ("streams.version", 1, UpdateKind::Upgrade),
             ("unknown.version", 1, UpdateKind::Upgrade),
@@ -170,7 +170,7 @@ mod tests {
         let update = |image: &MetadataImage, controllers: &[(i32, Option<KnownLevels>)]| {
             let controllers =
                 controllers.iter().map(|(id, known)| (ControllerId(*id), known.clone())).collect();
-            let update = Update { name: name.to_owned(), level: 1, kind: UpdateKind::Upgrade };
+            let update = Update { name: name.to_owned(), level: FLOOR_LEVEL, kind: UpdateKind::Upgrade };
             let result = super::update(image, &controllers, &[update], false);
             result.map(|result| result.records.len()).map_err(|error| error.message)
         };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use common::ids::BrokerId;
 use common::metadata::image::{PartitionImage, TopicImage};
-use common::metadata::min_isr::{COORDINATOR_TOPICS, FEWER_REPLICAS_LEVEL};
+use common::metadata::min_isr::COORDINATOR_TOPICS;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
@@ -21,15 +21,7 @@ use super::result::{ControlError, refuse};
 use super::settings::{ControlSettings, is_active};
 
 /// The topics of the coordinators belong to the whole cluster, so the consent needs a right on the cluster.
-pub fn check_consent(image: &MetadataImage, may: May<'_>) -> Result<(), ControlError> {
-    if image.metadata_level() < FEWER_REPLICAS_LEVEL {
-        let why = format!(
-            "the consent to fewer replicas needs metadata level {FEWER_REPLICAS_LEVEL}. Instead, lower \
-             min.insync.replicas of the topics and of {} by hand",
-            COORDINATOR_TOPICS.join(", ")
-        );
-        return refuse(ErrorCode::UnsupportedVersion, why);
-    }
+pub fn check_consent(may: May<'_>) -> Result<(), ControlError> {
     if !may(Operation::AlterConfigs, Resource::Cluster) {
         let why = "the consent to fewer replicas needs ALTER_CONFIGS on the cluster";
         return refuse(ErrorCode::ClusterAuthorizationFailed, why);
@@ -251,13 +243,9 @@ mod tests {
     }
 
     #[test]
-    fn the_consent_needs_its_level_and_a_right_on_the_cluster() {
-        let mut image = with_brokers(&[1]);
-        assert_eq!(check_consent(&image, &|_, _| true).unwrap_err().code, ErrorCode::UnsupportedVersion);
-        let (name, level) = (METADATA_FEATURE.to_owned(), FEWER_REPLICAS_LEVEL);
-        replay(&mut image, vec![MetadataRecord::FeatureLevel { name, level }]);
-        let refusal = check_consent(&image, &|_, _| false).unwrap_err();
+    fn the_consent_needs_a_right_on_the_cluster() {
+        let refusal = check_consent(&|_, _| false).unwrap_err();
         assert_eq!(refusal.code, ErrorCode::ClusterAuthorizationFailed);
-        assert_eq!(check_consent(&image, &|_, _| true), Ok(()));
+        assert_eq!(check_consent(&|_, _| true), Ok(()));
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use common::ids::{BrokerEpoch, BrokerId, DirectoryId};
-use common::metadata::impairments::{IMPAIRMENTS_LEVEL, Impairment};
+use common::metadata::impairments::Impairment;
 use common::metadata::operations::{MirrorOperation, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
 
@@ -63,7 +63,7 @@ impl Health {
 
     /// All suspects change in one step. One by one, each would hand its work to the next.
     pub fn decide(&mut self, image: &MetadataImage, now_ms: u64) -> Vec<MetadataRecord> {
-        if now_ms < self.next_decision_ms || image.metadata_level() < IMPAIRMENTS_LEVEL {
+        if now_ms < self.next_decision_ms {
             return Vec::new();
         }
         self.next_decision_ms = now_ms + DECIDES_EVERY_MS;

@@ -21,14 +21,12 @@ fn full() -> HealthReport {
 }
 
 impl Site {
-    fn at_level(level: i16) -> Site {
-        let mut image = with_brokers(&[1, 2, 3]);
-        replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level }]);
-        Site { image, health: Health::default(), now_ms: 0 }
+    fn new() -> Site {
+        Site { image: with_brokers(&[1, 2, 3]), health: Health::default(), now_ms: 0 }
     }
 
     fn failing_over() -> Site {
-        let mut site = Site::at_level(IMPAIRMENTS_LEVEL);
+        let mut site = Site::new();
         let progress = Progress { step: Step::Releasing, ..Default::default() };
         let operation = Arc::new(MirrorOperation { progress, ..Default::default() });
         replay(&mut site.image, vec![MetadataRecord::MirrorOperation { operation }]);
@@ -85,13 +83,12 @@ fn brokers_that_all_have_the_same_trouble_are_marked_in_one_step() {
 
 #[test]
 fn without_a_failover_the_controller_is_patient_but_acts_before_the_isr_shrinks() {
-    let (mut site, cut) = (Site::at_level(IMPAIRMENTS_LEVEL), [silent(&[]), silent(&[1]), silent(&[1])]);
+    let (mut site, cut) = (Site::new(), [silent(&[]), silent(&[1]), silent(&[1])]);
     assert_eq!(site.after(10_000, &cut).len(), 0);
     assert_eq!(site.after(500, &cut).len(), 1);
     let healthy = [silent(&[]), silent(&[]), silent(&[])];
     assert_eq!(site.after(10_000, &healthy).len(), 1);
     assert_eq!(site.after(500, &healthy).len(), 0);
-    assert_eq!(Site::at_level(IMPAIRMENTS_LEVEL - 1).after(60_000, &cut).len(), 0);
 }
 
 #[test]

@@ -28,7 +28,6 @@ pub mod partition;
 pub mod partition_change;
 pub mod partition_count;
 pub mod placement;
-pub mod producer_id;
 pub mod pulses;
 pub mod quorum_probe;
 pub mod quota;

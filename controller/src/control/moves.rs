@@ -2,7 +2,7 @@
 //! brokers, which get no new partitions, and the throttle of reassignments.
 
 use common::ids::BrokerId;
-use common::metadata::moves::{DRAINED_BROKERS, MOVES_LEVEL, REASSIGNMENT_RATE};
+use common::metadata::moves::{DRAINED_BROKERS, REASSIGNMENT_RATE};
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
@@ -21,10 +21,6 @@ pub(super) fn check_config(
     let is_id = |item: &str| item.trim().parse::<i32>().is_ok_and(|id| id >= 0);
     let problem = if key != DRAINED_BROKERS && key != REASSIGNMENT_RATE {
         return Ok(());
-    } else if image.metadata_level() < MOVES_LEVEL {
-        format!(
-            "{key} needs metadata level {MOVES_LEVEL}. Upgrade all nodes, and run `kagami quorum upgrade`"
-        )
     } else if per_broker {
         format!("{key} is set for the whole cluster, not for one broker")
     } else if key == DRAINED_BROKERS && !value.is_empty() && !value.split(',').all(is_id) {

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::config::pulses::{PULSE_TIMEOUT_MS, PULSES_LEVEL, PulseTimes};
+use common::config::pulses::{PULSE_TIMEOUT_MS, PulseTimes};
 use common::ids::{BrokerId, MetadataOffset};
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::operations::{State, Step};
@@ -265,12 +265,10 @@ impl Pulses {
         let (mut silent, mut steady, mut is_held_up) = (Vec::new(), 0, false);
         for (id, broker) in image.brokers.iter().filter(|(_, broker)| !broker.fenced) {
             let Some(trace) = self.brokers.get(id) else { continue };
-            let keeps_lease =
-                broker.features.get(METADATA_FEATURE).is_some_and(|(_, highest)| *highest >= PULSES_LEVEL);
             // An earlier active controller may have renewed the lease after it was deposed.
             let known_since_ms = active_since_ms.min(self.silent_since_ms(image, *id).unwrap_or(u64::MAX));
             let renewed_ms = trace.last_ms.max(known_since_ms + QUORUM_PATIENCE_MS);
-            if keeps_lease && now_ms > renewed_ms + self.times.lease_ms {
+            if now_ms > renewed_ms + self.times.lease_ms {
                 silent.push(*id);
                 is_held_up |= holds_up_failover(image, trace);
             } else if self.is_recent(trace.last_ms, now_ms) && !self.is_recent(trace.steady_since_ms, now_ms)
@@ -411,12 +409,8 @@ mod tests {
     }
 
     #[test]
-    fn an_older_program_and_the_last_replica_in_sync_keep_their_whole_session() {
-        let mut older = failing_over(with_brokers(&[1, 2, 3]));
-        let mut alone = older.clone();
-        let broker = Arc::make_mut(older.brokers.get_mut(&BrokerId(3)).unwrap());
-        broker.features.insert(METADATA_FEATURE.to_owned(), (1, 3));
-        assert_eq!(given_up(&older, &[1, 2], 0, 15_000), vec![]);
+    fn the_last_replica_in_sync_keeps_its_whole_session() {
+        let mut alone = failing_over(with_brokers(&[1, 2, 3]));
         add_topic(&mut alone, "single", topic_id(1), vec![registration(&[3], &[3], Some(3))]);
         assert_eq!(given_up(&alone, &[1, 2], 0, 15_000), ids(&[3]), "no other replica could be elected");
         add_topic(&mut alone, "shrunk", topic_id(2), vec![registration(&[3, 1], &[3], Some(3))]);

@@ -17,7 +17,6 @@ use super::feature;
 // The lost quorum may have handed out numbers that no snapshot shows. The new quorum must not use these numbers again.
 /// Offsets are the epochs of brokers, and the ids of cuts and associations.
 const SKIPPED_OFFSETS: i64 = 100_000_000;
-const SKIPPED_PRODUCER_IDS: i64 = 1_000_000_000;
 const SKIPPED_PARTITION_EPOCHS: i32 = 100_000;
 
 const BACKUP: &str = "the backup";
@@ -130,8 +129,6 @@ impl Newest<'_> {
         let mut image = self.image.clone();
         let term = (image.term.number() + 1).saturating_mul(Term::STEP).saturating_add(random % Term::STEP);
         image.skip_offsets(SKIPPED_OFFSETS, Term(term));
-        let next = super::producer_id::next(&image, self.cluster_id);
-        image.next_producer_id = Some(ProducerId(next.saturating_add(SKIPPED_PRODUCER_IDS)));
         for (_, topic) in image.topics.by_id.iter_mut() {
             for partition in Arc::make_mut(topic).partitions.iter_mut() {
                 let epoch = &mut Arc::make_mut(partition).registration.partition_epoch;
@@ -148,7 +145,6 @@ mod tests {
     use raft_log::recovery::Position;
 
     use super::*;
-    use crate::control::producer_id;
     use crate::control::testing::with_brokers;
 
     fn after(batches: i64, term: u64) -> MetadataImage {
@@ -222,6 +218,5 @@ mod tests {
         let restored = Newest { cluster_id: "here", broker: None, image: &kept }.restored(3);
         assert_eq!(restored.history(kept.offset, kept.term), History::Shared);
         assert_eq!(restored.history(lost.offset, lost.term), History::Other(Some(restored.term)));
-        assert!(producer_id::next(&restored, "here") > producer_id::next(&kept, "here") + 1_000_000);
     }
 }

@@ -419,7 +419,7 @@ pub fn delete_topics(
             }
             super::internal_topics::check_deletion(image, &topic.name)?;
             require_not_waited_for(image, [&**topic], "the deletion")?;
-            records.extend(removal(image, topic));
+            records.extend(removal(topic));
             Ok((topic.name.clone(), topic.id))
         })
         .collect();

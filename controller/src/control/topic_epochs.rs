@@ -8,8 +8,6 @@ use common::metadata::{MetadataImage, MetadataRecord};
 /// Up to here, all deleted topics share one maximum, which needs no memory for each topic. The limit lies far below
 /// the largest jump that a mirror accepts. So other clusters can still copy a topic that inherits the maximum.
 const HIGHEST_SHARED: LeaderEpoch = LeaderEpoch(10_000);
-/// The first level of `kagami.metadata.version` that has the record `HighEpoch`.
-const HIGH_EPOCH_LEVEL: i16 = 2;
 
 /// The epochs of a new partition, if its topic's id may have been here before.
 pub(super) fn first_epochs(image: &MetadataImage, id: TopicId) -> (LeaderEpoch, PartitionEpoch) {
@@ -18,10 +16,10 @@ pub(super) fn first_epochs(image: &MetadataImage, id: TopicId) -> (LeaderEpoch, 
 }
 
 /// The records that delete a topic. A source chooses the epochs of its copy, so a high epoch stays with the topic's id.
-pub(super) fn removal(image: &MetadataImage, topic: &TopicImage) -> impl Iterator<Item = MetadataRecord> {
+pub(super) fn removal(topic: &TopicImage) -> impl Iterator<Item = MetadataRecord> {
     let topic_id = topic.id;
     let highest = topic.partitions.iter().map(|partition| partition.registration.leader_epoch).max();
-    let high = highest.filter(|epoch| *epoch > HIGHEST_SHARED && image.metadata_level() >= HIGH_EPOCH_LEVEL);
+    let high = highest.filter(|epoch| *epoch > HIGHEST_SHARED);
     let kept = high.map(|leader_epoch| MetadataRecord::HighEpoch { topic_id, leader_epoch });
     kept.into_iter().chain([MetadataRecord::RemoveTopic { topic_id }])
 }

@@ -5,7 +5,6 @@ use axum::extract::{Extension, Path};
 use common::client::QUICK;
 use common::metadata::MetadataImage;
 use common::metadata::commands::Effect;
-use common::metadata::failover_reports::FAILOVER_REPORTS_LEVEL;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_report::drill::DrillDetails;
 use kagami_report::refusals;
@@ -53,8 +52,7 @@ fn has_become_failover(image: &MetadataImage, mirror: &str, drill: Uuid) -> Opti
     let mut entries = image.commands.iter().filter(|entry| entry.mirror == mirror);
     entries.find(|entry| entry.id == drill)?;
     let mut until_next = entries.take_while(|entry| entry.verb != "drill");
-    (image.metadata_level() >= FAILOVER_REPORTS_LEVEL)
-        .then(|| until_next.any(|entry| entry.effect == Effect::MakesDrillFinal))
+    Some(until_next.any(|entry| entry.effect == Effect::MakesDrillFinal))
 }
 
 async fn describe(

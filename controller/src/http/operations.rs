@@ -183,8 +183,7 @@ pub struct Operation {
     blocked: Vec<BlockedTopics>,
     #[serde(skip)]
     pub(super) blocked_causes: Vec<Blocked>,
-    /// Of a `failover` whose partitions are writable: `stored`, `pending` (ask again) or `not_kept`. A cluster keeps no
-    /// report below metadata level 4.
+    /// Of a `failover` whose partitions are writable: `stored`, `pending` (ask again) or `not_kept`.
     report_state: Option<String>,
     #[schema(required = true)]
     report: Option<FailoverReport>,
@@ -430,10 +429,6 @@ pub(super) async fn start(
     client: &Client,
     request: wire::StartMirrorOperationRequest,
 ) -> Result<Operation, ApiError> {
-    if request.options.detach {
-        detachment::require_level(&client.context.image())
-            .map_err(|error| ApiError::new(error.code, error.message))?;
-    }
     let mut told = client.ask(request).await?.operation;
     // Whoever repeats a request takes `done` to mean that the topics are writable.
     if let Some(progress) = told.as_mut().map(|told| &mut told.progress)

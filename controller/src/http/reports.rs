@@ -22,7 +22,7 @@ const HISTORY_PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, ToSchema)]
 pub struct Reports {
-    /// False: the cluster is below metadata level 4, and keeps no report.
+    /// Always true.
     are_kept: bool,
     /// A failover has not ended, or its report is not stored yet.
     is_pending: bool,
@@ -36,11 +36,7 @@ async fn history(client: &Client, mirror: &str) -> Result<DescribeMirrorHistoryR
         max_wait_ms: REPORT_PATIENCE_MS,
         ..Default::default()
     };
-    match client.ask(request).await {
-        // Metadata level 1 has no history.
-        Err(error) if error.is(ErrorCode::UnsupportedVersion) => Ok(DescribeMirrorHistoryResponse::default()),
-        answer => answer,
-    }
+    client.ask(request).await
 }
 
 /// Cannot fail: a failover that is done must be told as done.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use common::ids::{BrokerId, MetadataOffset, Term};
+use common::metadata::features::FLOOR_LEVEL;
 use common::metadata::{MetadataBatch, MetadataImage, codec};
 use common::process::clock::Clock;
 use common::process::fault;
@@ -345,7 +346,14 @@ impl Writer {
         if is_separated {
             self.heartbeats.expect_nobody();
         }
-        self.draft = Some(Draft::new(Term(term), (*image).clone()));
+        let draft = self.draft.insert(Draft::new(Term(term), (*image).clone()));
+        // No rule knows a level below the floor, so the raise comes before all other decisions.
+        if let Some(raise) = image.raise_to_floor() {
+            tracing::info!(from = image.metadata_level(), to = FLOOR_LEVEL, "the metadata level is raised");
+            let batch = draft.batch(vec![raise], self.clock.now_ms());
+            fault::point_blocking("controller.floor.raise", "");
+            self.add_first_batch(&batch);
+        }
         self.run_operation(Operation::internal("activation", |context| {
             activation::activate(context.image, context.settings, context.random)
         }));
@@ -374,14 +382,14 @@ impl Writer {
     fn skip_offsets(&mut self, before: Term) {
         let Some(draft) = &self.draft else { return };
         let wall_ms = self.clock.now_ms();
-        if let Some(offset) = activation::first_offset(draft.image(), before, draft.term(), wall_ms) {
-            let batch = draft.skip_to(offset, wall_ms);
-            self.add_batch(
-                "activation",
-                &batch,
-                Waiting { reply: Box::new(|_| {}), offset, lines: Vec::new() },
-            );
-        }
+        let offset = activation::first_offset(draft.image(), before, draft.term(), wall_ms);
+        self.add_first_batch(&draft.skip_to(offset, wall_ms));
+    }
+
+    /// No hook follows such a batch, and nobody waits for it.
+    fn add_first_batch(&mut self, batch: &MetadataBatch) {
+        let waiting = Waiting { reply: Box::new(|_| {}), offset: batch.offset, lines: Vec::new() };
+        self.add_batch("activation", batch, waiting);
     }
 
     fn deactivate(&mut self, reason: &str) {

@@ -116,15 +116,6 @@ async fn controlled_shutdown_alter_partition_and_producer_ids() {
         assert_eq!(answer.partitions[0].error_code, code(expected));
     }
     assert_eq!(harness.server.image().partition(id).unwrap().registration.isr.len(), 2);
-
-    let request = wire::AllocateProducerIdsRequest {
-        cluster_id: CLUSTER_ID.to_owned(),
-        broker_id: 6,
-        broker_epoch: two.epoch,
-    };
-    let first = two.client.allocate_producer_ids(request.clone()).await.unwrap().into_inner();
-    let second = two.client.allocate_producer_ids(request).await.unwrap().into_inner();
-    assert_eq!(second.first, first.first + i64::from(first.count));
     harness.server.shutdown().await;
 }
 

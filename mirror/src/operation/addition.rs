@@ -35,9 +35,7 @@ pub(super) fn check(
     let planned = names.filter(|name| {
         operation.is_unstored() || (image.topic(name).is_some() && is_at_stake(operation, image, name))
     });
-    // Below level 2 no leader looks at the batches of a cut.
-    let include_cuts =
-        operation.kind != Kind::Add || (operation.validate_only && image.metadata_level() >= 2);
+    let include_cuts = operation.kind != Kind::Add || operation.validate_only;
     let plan = seen.planned(PlanMirrorRequest { include_cuts, ..request(operation, planned) })?;
     proposal.progress.loss = Some(Losses::of_addition(plan, cut_kind(operation)).listed());
     let at_stake =

@@ -13,8 +13,6 @@ use protocol::mirror::preview::{PreviewMirrorOperationRequest, PreviewReason, Pr
 use crate::operation::{addition, refusals};
 use crate::reason::{Reason, ReasonCode, Refusal};
 
-/// The first metadata level at which an operation keeps the summary of its preview.
-pub const STORED_PREVIEW_LEVEL: i16 = 4;
 /// A stored summary has at most so many topics, and so many reasons.
 const MOST_STORED: usize = 1_000;
 
@@ -173,8 +171,8 @@ pub fn of_switchover(
     summary
 }
 
-/// `None`: the metadata log cannot hold a summary yet.
-pub fn stored(image: &MetadataImage, mut summary: PreviewSummary) -> Option<PreviewSummary> {
+/// As much of the summary as the metadata log holds.
+pub fn stored(mut summary: PreviewSummary) -> PreviewSummary {
     let all = summary.topics.len() + summary.reasons.len();
     if summary.topics.len() > MOST_STORED {
         summary.topics.sort_by_key(|topic| topic.cut_offsets == 0 && topic.older_records == 0);
@@ -182,5 +180,5 @@ pub fn stored(image: &MetadataImage, mut summary: PreviewSummary) -> Option<Prev
     summary.topics.truncate(MOST_STORED);
     summary.reasons.truncate(MOST_STORED);
     summary.left_out = i32::try_from(all - summary.topics.len() - summary.reasons.len()).unwrap_or(i32::MAX);
-    (image.metadata_level() >= STORED_PREVIEW_LEVEL).then_some(summary)
+    summary
 }

@@ -16,11 +16,11 @@ use super::{Next, Observed, Question, Stop};
 use crate::operation::dry_run::warning;
 use crate::operation::reverse_configs::keys_of;
 use crate::reason::ReasonCode;
-use crate::sides::covered_topics::{COVERAGE_LEVEL, Fit, Fitting, fitting_at_source};
+use crate::sides::covered_topics::{Fit, Fitting, fitting_at_source};
 
 /// The patterns that the reverse mirror will have. A preview names those that its client is going to set.
 fn filter(operation: &MirrorOperation, image: &MetadataImage) -> Option<TopicFilter> {
-    if operation.kind != Kind::Failback || image.metadata_level() < COVERAGE_LEVEL {
+    if operation.kind != Kind::Failback {
         return None;
     }
     let own = keys_of(image, &operation.mirror);

@@ -217,7 +217,7 @@ pub fn next(operation: &MirrorOperation, image: &MetadataImage, seen: &Observed)
         Ok(()) => Vec::new(),
     };
     if is_checking && (seen.plan.is_some() || !obstacles.is_empty()) {
-        proposal.progress.plan = stored(image, summary_of(operation, image, seen, &obstacles));
+        proposal.progress.plan = Some(stored(summary_of(operation, image, seen, &obstacles)));
     }
     // A refusal that lasts comes first, because no wait would help then.
     let refusal = obstacles.into_iter().min_by_key(Refusal::may_pass);

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use common::config::mirror::{
-    GROUPS_EXCLUDE, GROUPS_INCLUDE, KEYS_OF_LEVEL_4, acls, mirror_config_def, own_retention, quotas,
-    settings, synchronous, topics, users,
+    GROUPS_EXCLUDE, GROUPS_INCLUDE, acls, mirror_config_def, own_retention, quotas, settings, synchronous,
+    topics, users,
 };
 use common::config::topic::deleting;
 use common::metadata::MetadataImage;
@@ -21,8 +21,6 @@ use protocol::mirror::reason::DescribedReason;
 use crate::operation::following::{EXCLUDE as EXCLUDED_CONFIGS, excluded};
 use crate::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 
-/// The first metadata level at which the cluster itself hands the keys on.
-pub const INHERITANCE_LEVEL: i16 = 4;
 /// An operation stores each value, and the other cluster chooses it.
 const LONGEST_VALUE: usize = 16 << 10;
 
@@ -141,7 +139,6 @@ pub fn is_due(operation: &MirrorOperation, image: &MetadataImage) -> bool {
     matches!(operation.kind, Kind::Failback | Kind::SwitchoverSource)
         && operation.progress.step == Step::Checking
         && operation.progress.inheritance.is_none()
-        && image.metadata_level() >= INHERITANCE_LEVEL
         && image.mirrors.contains_key(&operation.mirror)
 }
 

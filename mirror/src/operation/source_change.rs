@@ -14,8 +14,6 @@ use super::end::first_uncut;
 use crate::reason::{Reason, ReasonCode, Refusal};
 use crate::sides::direction::{self, FORKS, Force};
 
-pub const SOURCE_CHANGE_LEVEL: i16 = 4;
-
 /// A copy whose topic the old source has deleted stays as it is.
 pub fn is_taken(topic: &TopicImage, mirror: &str) -> bool {
     topic.is_copy_in(mirror) && !topic.is_orphan_in(mirror)
@@ -44,13 +42,6 @@ pub fn is_due(operation: &MirrorOperation, image: &MetadataImage) -> bool {
 /// What the metadata alone says against the operation.
 pub fn require_possible(operation: &MirrorOperation, image: &MetadataImage) -> Result<(), Refusal> {
     let (name, new_source) = (&*operation.mirror, operation.options.source_cluster_id.as_str());
-    if image.metadata_level() < SOURCE_CHANGE_LEVEL {
-        let why = format!(
-            "a change of source needs metadata level {SOURCE_CHANGE_LEVEL}. When all nodes run the new version, run \
-             `kagami quorum upgrade`"
-        );
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, why));
-    }
     let Some(mirror) = image.mirrors.get(name) else {
         return Err(Refusal::new(ErrorCode::UnknownMirror, format!("there is no mirror '{name}'")));
     };

@@ -16,12 +16,6 @@ use protocol::mirror::patterns::{SyncPatterns, TopicFilter};
 
 use crate::sides::role::role_of;
 
-/// The first metadata level at which operations and holds store patterns.
-pub const COVERAGE_LEVEL: i16 = 4;
-
-pub const NEEDS_LEVEL: &str =
-    "the source is too old to tell topic ids, so run `kagami quorum upgrade` here first";
-
 /// A topic that this cluster only copies never fits: its writes arrive elsewhere.
 pub fn fits_at_source(patterns: &StandingPatterns, topic: &TopicImage) -> bool {
     patterns.fits(&topic.name) && (0..topic.partitions.len() as i32).all(|index| topic.is_writable(index))
@@ -113,7 +107,7 @@ pub fn why_skipped(image: &MetadataImage, name: &str, id: Option<TopicId>) -> Op
     match (image.topic(name), id) {
         (Some(here), id) => id.filter(|id| *id != here.id).map(|_| "another topic has its name here"),
         _ if image.pending_mirror_topics.contains_key(name) => None,
-        (None, None) => Some(NEEDS_LEVEL),
+        (None, None) => Some("the source has not told its id yet"),
         (None, Some(id)) if image.topic_by_id(id).is_some() => Some("another topic has its id here"),
         (None, Some(_)) => Some("it was deleted here, and only `kagami mirror add` brings it back"),
     }
@@ -148,8 +142,7 @@ pub fn means_whole_mirror(switchover: &MirrorOperation) -> bool {
 
 /// What a switchover of the whole mirror covers. `None`: only the topics with which it begins.
 pub fn patterns_of_switchover(image: &MetadataImage, mirror: &str) -> Option<TopicFilter> {
-    let has_patterns = image.metadata_level() >= COVERAGE_LEVEL && has_active_patterns(image, mirror);
-    filter_of(image, mirror).filter(|_| has_patterns)
+    filter_of(image, mirror).filter(|_| has_active_patterns(image, mirror))
 }
 
 /// What a request of this mirror asks its source to cover. A failover does not change that. A mirror without a
@@ -159,10 +152,7 @@ pub fn patterns_of_request(
     mirror: &str,
     request: &SyncRequest,
 ) -> Option<SyncPatterns> {
-    if request.mode != SyncMode::Strict
-        || request.topics.is_empty()
-        || image.metadata_level() < COVERAGE_LEVEL
-    {
+    if request.mode != SyncMode::Strict || request.topics.is_empty() {
         return None;
     }
     let list = image.config(ConfigResourceType::Mirror, mirror).and_then(|values| values.get(TOPICS));

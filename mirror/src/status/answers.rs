@@ -248,8 +248,7 @@ fn casts_doubt_on(code: ReasonCode) -> Option<Question> {
         ReasonCode::RemoteUnreachable | ReasonCode::LogDamaged => Some(Question::Backup),
         // The leader that the copy keeps up with may have a successor.
         ReasonCode::SourceUnconfirmed => Some(Question::Current),
-        // Below its level, a fault does not fail the check. It is a fault all the same.
-        _ if code.row().doubts || (code.has_level() && code.severity().fails()) => code.question(),
+        _ if code.row().doubts => code.question(),
         _ => None,
     }
 }
@@ -585,20 +584,5 @@ mod tests {
             checked(EvidenceKind::RestorePointRead, &[FRESH], codes, Reporters::AllBrokers)
         };
         assert_eq!(with(&[ReasonCode::NotTiered]), with(&[]));
-    }
-
-    #[test]
-    fn below_its_level_a_reason_fails_nothing_and_allows_no_yes() {
-        let evidence = Vec::from_iter(EvidenceKind::ALL.iter().map(|kind| kind.with(FRESH)));
-        for &code in ReasonCode::ALL.iter().filter(|code| code.severity().fails()) {
-            let (reason, level) = (Reason::new(code, ""), code.row().level);
-            assert!(reason.reported_at(level).fails, "{code:?}");
-            if code.has_level() {
-                let below = [reason.reported_at(level - 1)];
-                let all = answers(&below, &evidence, Reporters::AllBrokers);
-                assert!(!harms_cluster(&below[0]) && all.iter().all(|it| !it.needs_attention), "{code:?}");
-                assert!(code.question().is_none_or(|it| all[it as usize].outcome == Unknown), "{code:?}");
-            }
-        }
     }
 }

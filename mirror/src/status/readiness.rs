@@ -44,8 +44,7 @@ pub struct Facts<'a> {
 /// One broker's part of the verdict. The partitions of a topic share one reason for each code.
 pub fn judge(facts: Facts<'_>) -> Vec<DescribedReason> {
     let is_paused = facts.image.is_paused(&facts.described.mirror_name);
-    let reported = |reason: &Reason| reason.reported_at(facts.image.metadata_level());
-    let mut reasons = Vec::from_iter(of_mirror(&facts).iter().chain(&facts.found).map(reported));
+    let mut reasons = Vec::from_iter(of_mirror(&facts).iter().chain(&facts.found).map(Reason::reported));
     for topic in &facts.described.topics {
         let mut by_code: BTreeMap<ReasonCode, (&PartitionDetail, i32)> = BTreeMap::new();
         let is_own = |one: &&PartitionDetail| match one.leader_id.0 {

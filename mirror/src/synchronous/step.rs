@@ -10,7 +10,7 @@ use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::synchronous::{SyncMode, SyncRequest};
-use common::metadata::witness::{Agreement, Mode, Offer, WITNESS_LEVEL};
+use common::metadata::witness::{Agreement, Mode, Offer};
 use protocol::mirror::synchronous::{
     DescribedHeldTopic, DescribedHold, PatternState, TopicProgress, WantedHold, WitnessTerm,
 };
@@ -120,10 +120,7 @@ impl Coordinator {
             _ => {}
         }
         // W1: the source accepts only a request that names its sync period. W5: after a failover, no request will.
-        let must_name = |period| match request.witness {
-            Some(offer) => !offer.follows(period),
-            None => image.metadata_level() >= WITNESS_LEVEL,
-        };
+        let must_name = |period| request.witness.is_none_or(|offer| !offer.follows(period));
         if period.is_some_and(must_name) && !has_failed_over(image, request) {
             return lost;
         }

@@ -8,7 +8,6 @@ use protocol::mirror::describe_mirrors::SkippedTopic;
 
 /// The source chooses the number of its topics.
 pub const MOST_SKIPPED: usize = 100;
-const SKIPPED_TOPICS_LEVEL: i16 = 5;
 
 /// `None`: nothing is to be stored. A failover stops the patterns, and its report still needs the list.
 pub fn record(image: &MetadataImage, mirror: &str, names: &[String]) -> Option<MetadataRecord> {
@@ -16,9 +15,7 @@ pub fn record(image: &MetadataImage, mirror: &str, names: &[String]) -> Option<M
     let mut topics =
         Vec::from_iter(names.iter().filter(|name| is_valid_topic_name(name)).take(MOST_SKIPPED).cloned());
     topics.sort();
-    let is_due = topics != known.skipped_topics
-        && image.metadata_level() >= SKIPPED_TOPICS_LEVEL
-        && has_active_patterns(image, mirror);
+    let is_due = topics != known.skipped_topics && has_active_patterns(image, mirror);
     is_due.then(|| MetadataRecord::SkippedTopics { name: known.name.clone(), topics })
 }
 

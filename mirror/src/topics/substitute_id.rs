@@ -5,8 +5,6 @@ use common::ids::TopicId;
 use ring::digest::{Context, SHA256};
 use uuid::Uuid;
 
-/// Older brokers would copy such a topic without a proof of its continuity.
-pub const STAND_IN_LEVEL: i16 = 3;
 /// Kafka and Kagami draw ids of version 4.
 const UUID_VERSION: u8 = 8;
 

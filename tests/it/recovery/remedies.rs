@@ -2,7 +2,6 @@
 
 use anyhow::{Context, Result, ensure};
 use common::metadata::features::METADATA_FEATURE;
-use common::metadata::roles::ROLES_LEVEL;
 use kagami_mirror::reason::ReasonCode;
 use kagami_tests::bootstrap_listeners;
 use kagami_tests::cluster::ClusterSpec;

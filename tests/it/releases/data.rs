@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use common::metadata::features::{METADATA_LEVEL, RELEASED_METADATA_LEVEL};
+use common::metadata::features::{FLOOR_LEVEL, METADATA_LEVEL};
 use common::metadata::snapshot;
 use kagami_tests::eventually::eventually;
 use kagami_tests::http::get;
@@ -14,7 +14,7 @@ use crate::support::{LIMIT, Side, TOPIC_RESOURCE, batch};
 
 #[test]
 fn the_released_level_is_that_of_the_last_release() -> Result<()> {
-    assert_eq!(Interface::of(commits().last().context("no release")?)?.level, Some(RELEASED_METADATA_LEVEL));
+    assert_eq!(Interface::of(commits().last().context("no release")?)?.level, Some(FLOOR_LEVEL));
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use common::metadata::features::{METADATA_FEATURE, RELEASED_METADATA_LEVEL};
+use common::metadata::features::{FLOOR_LEVEL, METADATA_FEATURE};
 use kagami_tests::cluster::{ClusterSpec, binary};
 use kagami_tests::process;
 use protocol::messages::UpdateFeaturesRequest;
@@ -122,7 +122,7 @@ async fn record(level: i16, programs: &Path, file: &Path) -> Result<()> {
 
 #[tokio::test]
 async fn each_verb_keeps_its_json() -> Result<()> {
-    let (level, file) = (RELEASED_METADATA_LEVEL, root().join("tests/releases/verbs.json"));
+    let (level, file) = (FLOOR_LEVEL, root().join("tests/releases/verbs.json"));
     if let Some(programs) = std::env::var_os("KAGAMI_RECORD_FROM").map(PathBuf::from) {
         return record(level, &programs, &file).await;
     }

@@ -7,20 +7,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
-use broker::log::ProducerState;
-use broker::tier::format::ObjectBuilder;
-use broker::tier::marks::mark_of;
-use broker::tier::owner_object::OwnerObject;
-use broker::tier::paths::{object_key, owner_key};
-use broker::tier::points::format::*;
-use broker::tier::points::reading::{self, StoredPoint};
-use broker::tier::points::{Needed, needs_of, writing};
-use broker::tier::store::Store;
+use broker_log::ProducerState;
+use broker_tier::format::ObjectBuilder;
+use broker_tier::marks::mark_of;
+use broker_tier::owner_object::OwnerObject;
+use broker_tier::paths::{object_key, owner_key};
+use broker_tier::points::format::*;
+use broker_tier::points::reading::{self, StoredPoint};
+use broker_tier::points::{Needed, needs_of, writing};
+use broker_tier::store::Store;
 use bytes::Bytes;
 use common::ids::*;
 use common::metadata::features::{METADATA_FEATURE, METADATA_LEVEL};
 use common::metadata::record::PartitionChange;
-use common::metadata::tier::{TIER_LEVEL, TierChange};
+use common::metadata::tier::TierChange;
 use common::metadata::{MetadataBatch, MetadataImage, MetadataRecord, codec, snapshot};
 use controller::control::ControlSettings;
 use controller::control::tier::partition::change;
@@ -138,50 +138,36 @@ async fn at_full_size_the_points_of_three_days_need_at_most_5_gb() -> Result<()>
     check_points(10_000, 5_000_000_000).await
 }
 
-fn at_level(level: i16) -> LongHistory {
-    let mut history = LongHistory::new(1, WEEKS);
-    history.apply(vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level }]);
-    history
-}
-
 #[tokio::test]
-async fn a_small_point_stands_alone_and_is_packed_only_above_level_4() -> Result<()> {
-    for (level, is_packed) in [(TIER_LEVEL, false), (METADATA_LEVEL, true)] {
-        let (s3, mut history) = (S3::start()?, at_level(level));
-        let store = open(s3.properties(), &[PATIENT])?;
-        let (first, _) = write_point(&store, &mut history, Vec::new()).await?;
-        let image = history.image.clone();
-        let (second, _) = write_point(&store, &mut history, Vec::new()).await?;
-        assert_eq!(Header::parse(&s3.delete(&first.key())?)?.is_compressed, is_packed);
-        assert_eq!(StoredPoint::open(&store, &second).await?.snapshot().await?, image);
-        assert_eq!(reading::needs(&store, &second).await?, needs_of(&image));
-        assert_eq!(snapshot::write(&image).len() < 2 * WEEKS * 60, is_packed);
-    }
+async fn a_small_point_stands_alone_and_is_packed() -> Result<()> {
+    let (s3, mut history) = (S3::start()?, LongHistory::new(1, WEEKS));
+    let store = open(s3.properties(), &[PATIENT])?;
+    let (first, _) = write_point(&store, &mut history, Vec::new()).await?;
+    let image = history.image.clone();
+    let (second, _) = write_point(&store, &mut history, Vec::new()).await?;
+    assert!(Header::parse(&s3.delete(&first.key())?)?.is_compressed);
+    assert_eq!(StoredPoint::open(&store, &second).await?.snapshot().await?, image);
+    assert_eq!(reading::needs(&store, &second).await?, needs_of(&image));
+    assert!(snapshot::write(&image).len() < 2 * WEEKS * 60);
     Ok(())
 }
 
 #[test]
-fn above_level_4_a_new_leader_does_not_write_the_ranges_again() -> Result<()> {
-    let mut results = Vec::new();
-    for (level, most_bytes) in [(TIER_LEVEL, 10_000), (METADATA_LEVEL, 200)] {
-        let (mut history, leader) = (at_level(level), BrokerId(1));
-        let (id, _) = history.image.all_saved().next().context("no tier")?;
-        let elected = PartitionChange { leader: Some(Some(leader)), ..PartitionChange::default() };
-        history.apply(vec![MetadataRecord::PartitionChange {
-            topic_id: id.topic_id,
-            partition: 0,
-            change: elected,
-        }]);
-        let epoch = history.image.partition(id).context("no partition")?.registration.leader_epoch;
-        let opening = TierChange::OpenRun { log_start: Offset(7) };
-        let records = change(&history.image, &ControlSettings::default(), leader, id, epoch, &opening)?;
-        let (term, offset) = (history.image.term, history.image.offset);
-        let batch = MetadataBatch { term, offset, predecessor_term: term, timestamp_ms: 0, records };
-        assert!(codec::encode(&batch, level)?.len() <= most_bytes, "{batch:?}");
-        history.apply(batch.records);
-        results.push(history.image.tiers);
-    }
-    assert_eq!(results[0], results[1]);
+fn a_new_leader_does_not_write_the_ranges_again() -> Result<()> {
+    let (mut history, leader) = (LongHistory::new(1, WEEKS), BrokerId(1));
+    let (id, _) = history.image.all_saved().next().context("no tier")?;
+    let elected = PartitionChange { leader: Some(Some(leader)), ..PartitionChange::default() };
+    history.apply(vec![MetadataRecord::PartitionChange {
+        topic_id: id.topic_id,
+        partition: 0,
+        change: elected,
+    }]);
+    let epoch = history.image.partition(id).context("no partition")?.registration.leader_epoch;
+    let opening = TierChange::OpenRun { log_start: Offset(7) };
+    let records = change(&history.image, &ControlSettings::default(), leader, id, epoch, &opening)?;
+    let (term, offset) = (history.image.term, history.image.offset);
+    let batch = MetadataBatch { term, offset, predecessor_term: term, timestamp_ms: 0, records };
+    assert!(codec::encode(&batch, METADATA_LEVEL)?.len() <= 200, "{batch:?}");
     Ok(())
 }
 

@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use broker::log::ProducerState;
-use broker::tier::format::{BuiltObject, ObjectBuilder};
-use broker::tier::objects::{ObjectError, Objects, Rates};
-use broker::tier::paths::{ObjectName, object_key, owner_folder};
-use broker::tier::serving::RemoteObject;
-use broker::tier::store::{self, Listing, Store, StoreError};
+use broker_log::ProducerState;
+use broker_tier::format::{BuiltObject, ObjectBuilder};
+use broker_tier::objects::{ObjectError, Objects, Rates};
+use broker_tier::paths::{ObjectName, object_key, owner_folder};
+use broker_tier::serving::RemoteObject;
+use broker_tier::store::{self, Listing, Store, StoreError};
 use bytes::Bytes;
 use common::config::remote_store::{StoreConfig, StoreKind, URL};
 use common::config::{BrokerConfig, Properties};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use broker::log::{ProducerState, RemoteError, RemoteLog};
-use broker::tier::format::ObjectBuilder;
-use broker::tier::objects::Objects;
-use broker::tier::paths::object_key;
-use broker::tier::reader::Reader;
+use broker_log::{ProducerState, RemoteError, RemoteLog};
+use broker_tier::format::ObjectBuilder;
+use broker_tier::objects::Objects;
+use broker_tier::paths::object_key;
+use broker_tier::reader::Reader;
 use bytes::Bytes;
 use common::ids::{LeaderEpoch, Offset, ProducerId, RunId, TopicId, TopicIdPartition};
 use common::metadata::tier::{PartitionTier, RemoteRange, Run};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use broker::mirror::witness::error::WitnessError;
-use broker::mirror::witness::probe;
-use broker::mirror::witness::store::Witness;
+use broker_mirroring::witness::error::WitnessError;
+use broker_mirroring::witness::probe;
+use broker_mirroring::witness::store::Witness;
 use common::metadata::MetadataImage;
 use common::metadata::synchronous::SyncRequest;
 use common::metadata::witness::{Agreement, Mode, Offer, Settings, Term};

@@ -2,7 +2,6 @@
 //! group of a test.
 
 use anyhow::{Result, ensure};
-use common::metadata::mirror_mode::DRILL_TESTS_LEVEL;
 use common::names::DRILL_TOPIC_PREFIX;
 use protocol::messages::{DeleteGroupsRequest, GroupId};
 use serde_json::{Value, json};
@@ -42,7 +41,7 @@ impl Floor {
         let ((), was_in_time) = tokio::try_join!(self.order(Verb::Drill, Some(round)), testing)?;
         let drill = newest(&apis, copy).await?;
         let has_offset = TEST.read(client.another()).await?.0 >= 0;
-        if self.repeated == repeated && drill["metadata_level"].as_i64() >= Some(DRILL_TESTS_LEVEL.into()) {
+        if self.repeated == repeated {
             ensure!(drill["test_client"] == "passed", "the drill's client has not passed: {drill}");
             let is_removed = !has_offset && drill["groups_removed"] == json!([TEST.group]);
             ensure!(is_removed || !was_in_time, "the undo has not removed just the test's group: {drill}");

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use common::metadata::features::{METADATA_FEATURE, RELEASED_METADATA_LEVEL};
+use common::metadata::features::{FLOOR_LEVEL, METADATA_FEATURE};
 use protocol::messages::UpdateFeaturesRequest;
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::record_batch::BatchBuilder;
@@ -143,8 +143,7 @@ impl Site {
         let (cluster, mut client) = mirroring::start(spec.with("broker.session.timeout.ms", "9000")).await?;
         if daemons == Daemons::NewAtReleasedLevel {
             let update = FeatureUpdateKey::default().with_feature(text(METADATA_FEATURE));
-            let update =
-                update.with_max_version_level(RELEASED_METADATA_LEVEL).with_upgrade_type(UNSAFE_DOWNGRADE);
+            let update = update.with_max_version_level(FLOOR_LEVEL).with_upgrade_type(UNSAFE_DOWNGRADE);
             let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
             let leader = client.bootstrap();
             let answer = client.connection(&leader).await?.ask(request).await?;

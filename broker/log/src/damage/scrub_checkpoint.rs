@@ -9,7 +9,6 @@ use super::scrub::ScrubPlace;
 use crate::checkpoint::{Durability, checked_entries, read_text, replace_file, with_crc};
 use crate::manager::LogManager;
 
-pub const SCRUB_CHECKPOINT_LEVEL: i16 = 5;
 const FILE: &str = "scrub-checkpoint";
 
 /// The lesser of two checkpoints claims less. In a file, the times are those of the wall clock.

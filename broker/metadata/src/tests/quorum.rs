@@ -134,13 +134,6 @@ impl Controller for FakeController {
         Err(Status::unimplemented("not in these tests"))
     }
 
-    async fn allocate_producer_ids(
-        &self,
-        _: Request<AllocateProducerIdsRequest>,
-    ) -> Result<Response<AllocateProducerIdsResponse>, Status> {
-        Err(Status::unimplemented("not in these tests"))
-    }
-
     async fn forward(&self, _: Request<ForwardRequest>) -> Result<Response<ForwardResponse>, Status> {
         // Like a deposed controller that waits for a commit.
         if self.check_active().is_err() {

@@ -14,7 +14,7 @@ use common::process::fault;
 use common::process::task::spawn_on;
 use kagami_mirror::reason::{ReasonCode, codes_of};
 use kagami_mirror::sides::role::asking::{self, Asker};
-use kagami_mirror::sides::role::{heard_by, keeps_roles, listener, role_of};
+use kagami_mirror::sides::role::{heard_by, listener, role_of};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail};
 use protocol::mirror::mirror_commands::action;
 use protocol::mirror::{
@@ -127,7 +127,7 @@ pub async fn before_addition(
     let (mut joining, others): (Vec<&str>, Vec<&str>) = topics.iter().copied().partition(takes_writes);
     let is_settled = role_of(&image, mirror).is_some_and(|role| role.role == Role::Standby)
         || heard_by(&image, mirror).is_some_and(|heard| heard.answer.kind == PeerKind::Kafka);
-    if !keeps_roles(&image) || is_settled || (joining.is_empty() && !is_failback) {
+    if is_settled || (joining.is_empty() && !is_failback) {
         return;
     }
     joining.extend(others);

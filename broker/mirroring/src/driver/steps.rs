@@ -95,7 +95,6 @@ impl<'a> Steps<'a> {
 
     /// Asks all that the next step needs, and stores nothing.
     pub async fn turn(&mut self, operation: &MirrorOperation, image: &MetadataImage) -> Turn {
-        // Below metadata level 4 no operation stores that it has found its pair, so each turn asks.
         if !guard::applies_to(operation) || operation.progress.inheritance.is_some() {
             return self.by_rules(operation, image).await;
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use common::config::mirror::synchronous::automatic_failover_of;
 use common::ids::{BrokerId, MetadataOffset, TopicId};
 use common::metadata::MetadataImage;
-use common::metadata::synchronous::{SYNCHRONOUS_LEVEL, SyncRequest};
+use common::metadata::synchronous::SyncRequest;
 use common::metadata::witness::Mode;
 use common::process::concurrent::join_all;
 use common::process::fault;
@@ -99,10 +99,7 @@ impl Coordinators {
     pub fn follow(&mut self, mirroring: &Arc<Mirroring>, image: &MetadataImage) {
         self.follow_witnesses(mirroring, image);
         let mut before = std::mem::take(&mut self.mirrors);
-        let has_level = image.metadata_level() >= SYNCHRONOUS_LEVEL;
-        for mirror in
-            image.mirrors.keys().filter(|name| has_level && mirroring.states.coordinates_mirror(name))
-        {
+        for mirror in image.mirrors.keys().filter(|name| mirroring.states.coordinates_mirror(name)) {
             let (mut tasks, controller) = (before.remove(mirror).unwrap_or_default(), &self.controller);
             keep(&mut tasks.job, mirroring, "mirror-synchronous", || {
                 let job = Job {

@@ -9,7 +9,7 @@ use common::mirror_state::MirrorState;
 use tracing::{info, warn};
 
 use crate::lag::{Lag, Silence};
-use crate::record::{COPIED_END_LEVEL, Heard};
+use crate::record::Heard;
 use crate::state::{MirrorEffect, MirrorEvent, MirrorPartition, Moment, StoreError};
 use crate::view::{MirrorView, Now, Seen};
 
@@ -23,7 +23,6 @@ pub(super) fn step(
     at: Moment,
     lag: &Lag,
     log_end: impl FnOnce() -> Option<Offset>,
-    level: i16,
 ) -> Vec<MirrorEffect> {
     if let MirrorEvent::SourceAnswered { token, result: Ok(position) } = &event
         && *token == machine.current_token()
@@ -52,14 +51,14 @@ pub(super) fn step(
         lag.restore(heard, log_end, now);
     }
     if machine.shown().state == MirrorState::Stopping {
-        machine.note_last_heard(lag.heard(now).map(|heard| storable(heard, level)));
+        machine.note_last_heard(lag.heard(now));
     }
     // A partition without a timer may get no further event.
     let is_last_chance = machine.shown().state == MirrorState::Failed || machine.facts().paused;
     let least_age_ms = if is_last_chance { 0 } else { RECORD_AFTER_MS };
     let heard = machine.can_record_heard().then(|| lag.take_unrecorded(least_age_ms, now));
     if let Some(heard) = heard.flatten() {
-        machine.apply(MirrorEvent::FellSilent(storable(heard, level)), at, &mut effects);
+        machine.apply(MirrorEvent::FellSilent(heard), at, &mut effects);
     }
     effects
 }
@@ -70,17 +69,12 @@ pub(super) fn beside_fetch(
     seen: &Seen,
     lag: &Lag,
     now: Now,
-    level: i16,
 ) -> Option<MirrorEvent> {
     let is_silent = seen.silence == Some(Silence::Source);
     if !(is_silent || seen.lag.is_some()) || !machine.wants_hearing(is_silent) {
         return None;
     }
-    Some(MirrorEvent::Hearing(if is_silent { Some(storable(lag.heard(now)?, level)) } else { None }))
-}
-
-fn storable(heard: Heard, level: i16) -> Heard {
-    Heard { copied_end: heard.copied_end.filter(|_| level >= COPIED_END_LEVEL), ..heard }
+    Some(MirrorEvent::Hearing(if is_silent { Some(lag.heard(now)?) } else { None }))
 }
 
 /// The mirrors of which the log says that their source is silent.

@@ -193,9 +193,7 @@ impl ManagerTask {
             let is_report_due = self.reports.changed.contains(&id);
             let seen = if is_report_due { entry.seen(now) } else { self.seen(id, &entry, now) };
             let machine = self.machine(id);
-            let hearing = machine.and_then(|machine| {
-                beside_fetch(machine, &seen, &entry.lag, now, self.image.metadata_level())
-            });
+            let hearing = machine.and_then(|machine| beside_fetch(machine, &seen, &entry.lag, now));
             hearings.extend(hearing.map(|event| (id, event)));
             is_any_silent |= seen.silence == Some(Silence::Source);
             if !is_report_due && self.reports.told.get(&id) != Some(&Told::of(&seen)) {

@@ -11,7 +11,7 @@ use common::config::mirror::quotas::QuotaFilter;
 use common::config::mirror::users::is_copied;
 use common::ids::{BrokerId, MetadataOffset};
 use common::metadata::MetadataImage;
-use common::metadata::access::{ACCESS_LEVEL, AccessChanges, AccessGaps, Hidden};
+use common::metadata::access::{AccessChanges, AccessGaps, Hidden};
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::security::acl::Policy;
@@ -223,7 +223,7 @@ impl AccessSync {
         self.report.lock().source_allows_everyone =
             memory.admission.allows_everyone().or(source_allows_everyone(&standby.configs));
         let storable = gaps.storable_at(standby.image.metadata_level());
-        if storable != *stored && standby.image.metadata_level() >= ACCESS_LEVEL {
+        if storable != *stored {
             self.propose(AccessChanges { gaps: Some(storable), quotas: Vec::new() }, memory).await;
         }
         memory.remarks.next_cycle();

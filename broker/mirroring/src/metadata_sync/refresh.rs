@@ -130,10 +130,8 @@ impl SyncJob for Refresh {
         let mut plan = topics::plan(&image, &self.mirror, &listing);
         self.waiting.listed(&plan.waits);
         plan.present.sort();
-        if image.metadata_level() >= ReasonCode::SourceTakesNoWrites.row().level {
-            let blocked = writes.listed(&self.mirror, &plan.present, &listing, Instant::now());
-            self.differences.lock().of_source_writes = blocked;
-        }
+        let blocked = writes.listed(&self.mirror, &plan.present, &listing, Instant::now());
+        self.differences.lock().of_source_writes = blocked;
         for complaint in &plan.complaints {
             if remarks.is_new(complaint) {
                 warn!(mirror = %self.mirror, complaint, "source topic does not fit");

@@ -9,9 +9,7 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::mirror_state::SourceGone;
-pub use kagami_mirror::sides::covered_topics::NEEDS_LEVEL;
 use kagami_mirror::sides::covered_topics::why_skipped;
-use kagami_mirror::topics::substitute_id::STAND_IN_LEVEL;
 use protocol::ErrorCode;
 
 use crate::source::{SourceMetadata, SourceTopic};
@@ -50,11 +48,6 @@ pub fn mirrored<'a>(
     })
 }
 
-/// `None`: this cluster cannot copy a topic without an id yet.
-pub fn id_here(image: &MetadataImage, listing: &SourceMetadata, topic: &SourceTopic) -> Option<TopicId> {
-    if image.metadata_level() < STAND_IN_LEVEL { topic.id } else { listing.id_of(topic) }
-}
-
 pub fn plan(image: &MetadataImage, mirror: &str, listing: &SourceMetadata) -> TopicPlan {
     let mut plan = TopicPlan::default();
     let ids: HashMap<TopicId, &SourceTopic> =
@@ -75,12 +68,9 @@ pub fn plan(image: &MetadataImage, mirror: &str, listing: &SourceMetadata) -> To
             }
             Some(topic) => topic,
         };
-        match (id_here(image, listing, topic), i32::try_from(topic.partitions.len())) {
+        match (listing.id_of(topic), i32::try_from(topic.partitions.len())) {
             (Some(id), Ok(partitions)) if partitions > 0 => plan.creates.push((name.clone(), id, partitions)),
-            (None, _) => {
-                wait(NEEDS_LEVEL);
-                plan.complaints.push(format!("{name}: {NEEDS_LEVEL}"));
-            }
+            (None, _) => wait("the source has not told its id yet"),
             _ => {}
         }
     }
@@ -125,7 +115,7 @@ fn add_by_patterns(image: &MetadataImage, mirror: &str, listing: &SourceMetadata
     };
     for topic in listing.topics.values().filter(|topic| topic.error.is_none() && !topic.internal) {
         let Ok(partitions @ 1..) = i32::try_from(topic.partitions.len()) else { continue };
-        let (name, id) = (&topic.name, id_here(image, listing, topic));
+        let (name, id) = (&topic.name, listing.id_of(topic));
         if let Some(id) = id.filter(|id| patterns.takes(image, name, *id)) {
             plan.creates.push((name.clone(), id, partitions));
         } else if let Some(why) =

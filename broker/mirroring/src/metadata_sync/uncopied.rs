@@ -4,7 +4,7 @@
 use common::config::topic::copying::{ConfigPlan, DescribedTopic, is_record_key};
 use common::metadata::MetadataImage;
 use common::metadata::image::{ConfigMap, TopicImage};
-use common::metadata::uncopied::{UNCOPIED_LEVEL, UncopiedSettings};
+use common::metadata::uncopied::UncopiedSettings;
 use common::mirror_state::MIRROR_NAME_CONFIG;
 use protocol::proto::controller::propose_mirror_request as wire;
 
@@ -38,16 +38,14 @@ pub fn settings(
     }
 }
 
-/// `None`: the metadata has these settings or cannot store them, or the source has not told the replicas.
+/// `None`: the metadata has these settings, or the source has not told the replicas.
 pub fn proposal(
     image: &MetadataImage,
     topic: &TopicImage,
     settings: &UncopiedSettings,
 ) -> Option<wire::Uncopied> {
     let association = topic.mirror.as_ref()?.association;
-    let is_news = image.metadata_level() >= UNCOPIED_LEVEL
-        && settings.replication_factor > 0
-        && image.settings_at_source(topic.id) != Some(settings);
+    let is_news = settings.replication_factor > 0 && image.settings_at_source(topic.id) != Some(settings);
     is_news.then(|| wire::Uncopied {
         topic_id: bytes::Bytes::copy_from_slice(topic.id.0.as_bytes()),
         association: association.0,

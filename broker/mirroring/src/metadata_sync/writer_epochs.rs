@@ -1,6 +1,6 @@
 //! The sync job that copies each topic's *chain* of writer epochs: which clusters have accepted its writes, in order.
 //! That tells the direction of a failback (ADR 60). The chain changes under a running copy if the source is itself a
-//! copy, lifts a fence by force, is restored, or reaches metadata level 3.
+//! copy, lifts a fence by force, or is restored.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use broker_metadata::MetadataCache;
 use bytes::Bytes;
 use common::ids::{Association, TopicId};
-use common::metadata::writer_epochs::{WRITER_EPOCHS_LEVEL, WriterEpoch};
+use common::metadata::writer_epochs::WriterEpoch;
 use kagami_mirror::sides::direction::is_copy;
 use parking_lot::Mutex;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
@@ -53,9 +53,6 @@ impl SyncJob for ChainSync {
 
     async fn cycle(&self, failed: &mut FailedChanges) -> Result<(), SourceFailure> {
         let (image, mirror) = (self.metadata.image(), &self.client.mirror);
-        if image.metadata_level() < WRITER_EPOCHS_LEVEL {
-            return Ok(());
-        }
         self.client.reconfigure((*self.shared.settings()).clone(), (*self.shared.identity()).clone());
         let topics: Vec<_> =
             image.topics.by_id.values().filter(|topic| is_copy(topic, mirror)).cloned().collect();

@@ -1,7 +1,7 @@
 //! Names the deletions at the source that this copy has not followed, with the command that repeats them (ADR 76).
 
 use common::ids::*;
-use common::metadata::deletions::{DELETIONS_LEVEL, WaitingDeletion};
+use common::metadata::deletions::WaitingDeletion;
 use common::metadata::image::TopicImage;
 use kagami_mirror::reason::kafka_tools::delete_records_here;
 use kagami_mirror::reason::{Reason, ReasonCode};
@@ -30,7 +30,7 @@ impl Mirroring {
             false => Reason::new(
                 ReasonCode::OlderRecordsKept,
                 format!(
-                    "{places}. Below metadata level {DELETIONS_LEVEL}, the source does not record whether they have \
+                    "{places}. The source does not record whether they have \
                      expired or a client has deleted them. Run the command only if they must be deleted here too"
                 ),
             ),

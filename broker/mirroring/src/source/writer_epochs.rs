@@ -7,7 +7,7 @@ use std::sync::Arc;
 use common::ids::{TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::metadata::writer_epochs::{WRITER_EPOCHS_LEVEL, WriterChain, WriterEpoch};
+use common::metadata::writer_epochs::{WriterChain, WriterEpoch};
 use kagami_mirror::sides::direction::{Direction, chain_of, direction, is_copy};
 use protocol::ApiKey;
 use protocol::mirror::LastMirroredOffsetsResponse;
@@ -68,9 +68,6 @@ pub async fn add_directions(
     is_new_source: bool,
     plan: &mut [PlannedTopic],
 ) {
-    if image.metadata_level() < WRITER_EPOCHS_LEVEL {
-        return;
-    }
     let at_stake = |planned: &PlannedTopic| {
         let topic = image.topic(planned.name.as_str());
         topic.filter(|topic| is_new_source || may_be_cut(topic, &client.mirror)).cloned()

@@ -29,6 +29,15 @@ const AFTER_SWITCHOVER_MS: i64 = 600_000;
 /// As for a partition, a shorter stall of the source raises no alarm.
 pub const DRILL_PATIENCE_MS: i64 = 5_000;
 
+/// These failures of a source that is itself a copy say nothing about its records. This cluster checks them for itself.
+const CHECKED_HERE_TOO: [ReasonCode; 5] = [
+    ReasonCode::SourceTakesNoWrites,
+    ReasonCode::SourceUnconfirmed,
+    ReasonCode::NoSuccessor,
+    ReasonCode::LimitNarrower,
+    ReasonCode::ClientsLoseAccess,
+];
+
 const TAKEN_BACK: &str = "it has taken over again. Keep the clients away from here, and fail back here";
 
 /// A finding holds only for the association under which the source was asked.
@@ -333,8 +342,7 @@ impl Findings {
             mirror_of.extend(mirror.topics.iter().map(|topic| (topic.topic_name.as_str(), mirror)));
             for reason in mirror.readiness.iter().flatten().filter(|reason| reason.fails) {
                 let code = ReasonCode::from_name(&reason.code).unwrap_or(ReasonCode::NotKnown);
-                // This cluster can be below that level, and makes such checks for itself.
-                if code.has_level() {
+                if CHECKED_HERE_TOO.contains(&code) {
                     continue;
                 }
                 failures

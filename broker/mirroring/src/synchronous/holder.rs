@@ -62,7 +62,7 @@ pub async fn refusal(client: &SourceClient, hold: WantedHold) -> Option<Reason> 
 
 async fn ask(client: &SourceClient, request: AlterSyncHoldRequest) -> Result<Source, Failure> {
     if !Box::pin(client.serves(ApiKey::AlterSyncHold)).await? {
-        return Ok(Source::CannotHold("it is Apache Kafka, or a Kagami below metadata level 3".to_owned()));
+        return Ok(Source::CannotHold("it is Apache Kafka".to_owned()));
     }
     let request = AlterSyncHoldRequest {
         copy_cluster_id: client.identity().own_cluster_id.clone().into(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use common::ids::BrokerId;
 use common::metadata::MetadataImage;
-use common::metadata::witness::{Agreement, HANDOVER_LEVEL};
+use common::metadata::witness::Agreement;
 use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::synchronous::witness::claims::WitnessView;
 use kagami_mirror::synchronous::witness::handover::Admission;
@@ -71,11 +71,10 @@ impl Mirroring {
         Some(answer)
     }
 
-    /// The coordinator makes a new one. An older coordinator could withdraw none, so it needs the metadata level.
+    /// The coordinator makes a new one.
     fn handover(&self, mirror: &str) -> Option<DescribedHandover> {
         let image = self.cache.image();
-        if image.metadata_level() < HANDOVER_LEVEL || !self.sync_findings.lookouts.lock().contains_key(mirror)
-        {
+        if !self.sync_findings.lookouts.lock().contains_key(mirror) {
             return None;
         }
         let duty = coordinator_of(&image, mirror).filter(|(coordinator, _)| *coordinator == self.broker);
@@ -93,7 +92,7 @@ impl Mirroring {
     pub(super) async fn keep_handover(&self, mirror: &str) {
         loop {
             let (image, asked_ms, sent) = (self.cache.image(), self.clock.steady_ms(), self.receipt(mirror));
-            let duty = coordinator_of(&image, mirror).filter(|_| image.metadata_level() >= HANDOVER_LEVEL);
+            let duty = coordinator_of(&image, mirror);
             match duty.map(|(coordinator, _)| coordinator) {
                 Some(coordinator) if coordinator != self.broker => {
                     if let Some(handover) =
@@ -151,11 +150,9 @@ impl Mirroring {
         }
     }
 
-    /// Whether this broker could replace the coordinator of a mirror with the mode `on`. Below the level of the finding
-    /// no broker says so, because a rolling upgrade waits for a healthy status.
+    /// Whether this broker could replace the coordinator of a mirror with the mode `on`.
     pub fn is_successor(&self, image: &MetadataImage, mirror: &str) -> bool {
-        image.metadata_level() >= ReasonCode::NoSuccessor.row().level
-            && watched(image, mirror).is_some_and(|present| present.is_on())
+        watched(image, mirror).is_some_and(|present| present.is_on())
             && successors(image, mirror).contains(&self.broker)
     }
 

@@ -108,7 +108,7 @@ impl Partition {
     pub(crate) fn object_form(&self) -> impl FnOnce(ObjectBuilder) -> ObjectBuilder + Send + use<> {
         let image = self.context.image.load();
         let (level, is_backup) = (image.metadata_level(), self.is_in_backup(&image));
-        let compresses = self.tiering().compression.applies(level, is_backup);
+        let compresses = self.tiering().compression.applies(is_backup);
         move |builder| builder.compressing(compresses).naming_size(is_backup && level >= HELD_LEVEL)
     }
 }

@@ -21,7 +21,7 @@ use tracing::warn;
 use super::error::ApiError;
 use super::mirror::failback::Judged;
 use super::{BrokerContext, mirror};
-use crate::mirror::driver::role::before_addition;
+use broker_mirroring::driver::role::before_addition;
 
 /// Kafka's brokers give a forwarded request `request.timeout.ms`, 30 s.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -84,7 +84,9 @@ pub async fn handle(call: &Call, broker: &BrokerContext, mut body: Bytes) -> Ans
     }
     if let Request::ImportScramCredentials(import) = &request {
         let mut import = import.clone();
-        import.privileged_users.extend(crate::own_rights::privileged_users(&broker.config.current()));
+        import
+            .privileged_users
+            .extend(broker_metadata::own_rights::privileged_users(&broker.config.current()));
         match encode_request_body(&import.into(), version) {
             Ok(encoded) => body = encoded,
             Err(error) => return Answer::Close(error.to_string()),

@@ -16,8 +16,8 @@ use protocol::{ApiKey, ErrorCode, Response};
 use tokio::time::{Instant, timeout};
 use tracing::info;
 
-use crate::mirror::source::SourceClient;
-use crate::mirror::subsystem::Mirroring;
+use broker_mirroring::source::SourceClient;
+use broker_mirroring::subsystem::Mirroring;
 
 const PATIENCE: Duration = Duration::from_secs(2);
 /// After a question that has freed no name. Clients ask again and again, and the source must not feel that.

@@ -1,6 +1,5 @@
 //! Has the controller record which offsets a DeleteRecords request deletes. A mirror with its own retention repeats
-//! such deletions, and must tell them from the source's expiry (ADR 76, ADR 138). At metadata level 4, only failed-over
-//! partitions and clusters with their own retention record them.
+//! such deletions, and must tell them from the source's expiry (ADR 76, ADR 138).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,13 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::config::mirror::own_retention;
 use common::ids::*;
-use common::metadata::deletions::DELETIONS_LEVEL;
 use common::metadata::image::PartitionImage;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
 use tracing::warn;
 
 use crate::api::BrokerContext;
-use crate::mirror::local::MirrorController;
+use broker_mirroring::local::MirrorController;
 
 const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -23,11 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// goes on without the controllers. A copy with a separate retention then keeps the records, and shows that.
 pub(super) async fn announce(broker: &BrokerContext, deletions: Vec<(TopicIdPartition, Range<Offset>)>) {
     let image = broker.mirroring.cache.image();
-    let records_all = image.metadata_level() >= own_retention::LEVEL
-        || image.mirrors.keys().any(|mirror| own_retention::of_mirror(&image, mirror).is_any());
     let announced = deletions.into_iter().filter_map(|(id, offsets)| {
-        let is_relevant = |it: &&Arc<PartitionImage>| records_all || it.mirror.release.is_some();
-        let partition = image.partition(id).filter(is_relevant).filter(|_| !offsets.is_empty())?;
+        let partition = image.partition(id).filter(|_| !offsets.is_empty())?;
         Some(wire::Deletion {
             topic_id: Bytes::copy_from_slice(id.topic_id.0.as_bytes()),
             partition: id.partition,
@@ -37,7 +32,7 @@ pub(super) async fn announce(broker: &BrokerContext, deletions: Vec<(TopicIdPart
         })
     });
     let request = ProposeMirrorRequest { deletions: announced.collect(), ..Default::default() };
-    if request.deletions.is_empty() || image.metadata_level() < DELETIONS_LEVEL {
+    if request.deletions.is_empty() {
         return;
     }
     let controller = MirrorController(broker.controller.clone());

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::pending_takeover;
 use crate::api::BrokerContext;
-use crate::group::ConsumerHeartbeat;
+use broker_groups::group::ConsumerHeartbeat;
 
 /// From this version on the client makes its own member id (KIP-1082).
 const FIRST_VERSION_WITH_OWN_ID: i16 = 1;

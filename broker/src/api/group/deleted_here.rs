@@ -11,7 +11,7 @@ use protocol::mirror::mirror_commands::{DeletedOffsets, action};
 use tracing::warn;
 
 use crate::api::BrokerContext;
-use crate::mirror::report::report;
+use broker_mirroring::report::report;
 
 /// Groups can be deleted without a controller too.
 const PATIENCE: Duration = Duration::from_secs(3);

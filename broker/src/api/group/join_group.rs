@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::pending_takeover;
 use crate::api::BrokerContext;
-use crate::group::{Join, refused_join};
+use broker_groups::group::{Join, refused_join};
 
 /// From this version on the name of the protocol can be null.
 const FIRST_VERSION_WITHOUT_PROTOCOL: i16 = 7;

@@ -20,7 +20,7 @@ use futures::{StreamExt, stream};
 use protocol::{ApiRequest, ErrorCode, Request, Response, StrBytes, outcome};
 
 use super::BrokerContext;
-use crate::group::Client;
+use broker_groups::group::Client;
 
 /// From this version on OffsetCommit and OffsetFetch name topics by their ids.
 const FIRST_VERSION_WITH_TOPIC_IDS: i16 = 10;

@@ -31,15 +31,6 @@ pub async fn refusal(
 ) -> Option<AddTopicsToMirrorResponse> {
     let image = broker.mirroring.cache.image();
     let mut refused: BTreeMap<String, Refusal> = BTreeMap::new();
-    // A controller of an older version would ignore both fields.
-    if (request.undo || request.no_salvage) && image.metadata_level() < 2 {
-        let why = (
-            ErrorCode::UnsupportedVersion,
-            "--undo and --no-salvage need `kagami quorum upgrade` first".to_owned(),
-        );
-        refused.extend(request.topics.iter().map(|topic| (topic.topic_name.0.to_string(), why.clone())));
-        return Some(response(&request.topics, &refused));
-    }
     let kinds = LossKinds::of_request(request);
     let shown = request.shown.as_deref().map(|plan| Losses::of_addition(plan, LossKind::Local));
     for (mirror, topics) in to_plan(&image, request) {

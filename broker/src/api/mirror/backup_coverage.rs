@@ -3,13 +3,12 @@
 use common::config::tiering::{BACKUP_COMPACTED, REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE, SYSTEM_ENABLE};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::metadata::tier::CHAIN_LEVEL;
 use kagami_mirror::reason::{Reason, ReasonCode};
 
 use super::tier::{config_of, ids, with_ranges};
 use crate::api::BrokerContext;
 use crate::api::topic_names::is_internal;
-use crate::replica::tiered::Stall;
+use broker_replica::tiered::Stall;
 
 pub(super) fn has_chains(broker: &BrokerContext, image: &MetadataImage, topic: &TopicImage) -> bool {
     image.tiers.backs_up_compacted && !is_internal(&topic.name) && {
@@ -30,15 +29,11 @@ fn waits_behind_compacted_records(broker: &BrokerContext, image: &MetadataImage,
 /// were compacted, and the note `not_tiered` names the others.
 pub(super) fn left_out(broker: &BrokerContext, image: &MetadataImage) -> Vec<Reason> {
     let is_on = image.tiers.backs_up_compacted;
-    let level = match image.metadata_level() < CHAIN_LEVEL {
-        true => format!(" and metadata level {CHAIN_LEVEL}"),
-        false => String::new(),
-    };
     let reason = |topic: &TopicImage| {
         if waits_behind_compacted_records(broker, image, topic) {
             let key = match is_on {
                 true => String::new(),
-                false => format!(". The backup then needs {BACKUP_COMPACTED}=true at the controllers{level}"),
+                false => format!(". The backup then needs {BACKUP_COMPACTED}=true at the controllers"),
             };
             let why = format!(
                 "it was compacted, so it uploads nothing until its retention has deleted the records of that time. If it \
@@ -56,7 +51,7 @@ pub(super) fn left_out(broker: &BrokerContext, image: &MetadataImage) -> Vec<Rea
         } else if config.compact || image.has_chain(topic.id) {
             (!is_on).then(|| {
                 let keys = format!("{BACKUP_COMPACTED}=true and {SYSTEM_ENABLE}=true");
-                format!("a compacted topic needs {keys} at the controllers{level}")
+                format!("a compacted topic needs {keys} at the controllers")
             })
         } else {
             let was_compacted = ids(topic).any(|id| image.tiers.cleaned_below.contains_key(&id));

@@ -13,7 +13,6 @@ use common::ids::TopicId;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::synchronous::SyncMode;
-use common::metadata::tier::TIER_LEVEL;
 use common::mirror_state::REMOVED_SUFFIX;
 use common::names::is_valid_topic_name;
 use common::process::task::spawn_on;
@@ -23,7 +22,6 @@ use common::topic_patterns::TopicPatterns;
 use kagami_mirror::compatibility::access::{offers_scram, users};
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::synchronous::step;
-use kagami_mirror::topics::substitute_id::STAND_IN_LEVEL;
 use protocol::mirror::check_mirror_source::{BrokerDisk, SourceSurvey, SurveyedTopic, TriedNode};
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::{CheckMirrorSourceRequest, CheckMirrorSourceResponse};
@@ -35,17 +33,17 @@ use tokio::time::timeout;
 use super::list_source_topics::matching;
 use super::{source_code, text};
 use crate::api::BrokerContext;
-use crate::coordinator::search;
-use crate::log::Disk;
-use crate::metadata::topic_config_sources;
-use crate::mirror::metadata_sync::acls::uncopied::{not_checked, source_has_acls};
-use crate::mirror::metadata_sync::{coverage, findings, topics};
-use crate::mirror::source::access::{self, ClusterOperations, Standby};
-use crate::mirror::source::reassignments::count_staying_replicas;
-use crate::mirror::source::{SourceClient, SourceMetadata, SourceSettings, policy, start_survey, survey};
-use crate::mirror::state::{FailureKind, SourceFailure};
-use crate::mirror::subsystem::Mirroring;
-use crate::mirror::witness::setup;
+use broker_coordinator::search;
+use broker_log::Disk;
+use broker_metadata::topic_config_sources;
+use broker_mirroring::metadata_sync::acls::uncopied::{not_checked, source_has_acls};
+use broker_mirroring::metadata_sync::{coverage, findings, topics};
+use broker_mirroring::source::access::{self, ClusterOperations, Standby};
+use broker_mirroring::source::reassignments::count_staying_replicas;
+use broker_mirroring::source::{SourceClient, SourceMetadata, SourceSettings, policy, start_survey, survey};
+use broker_mirroring::state::{FailureKind, SourceFailure};
+use broker_mirroring::subsystem::Mirroring;
+use broker_mirroring::witness::setup;
 
 /// For each step. It is long enough for the second bootstrap server, if the first bootstrap server hangs.
 pub(super) const PATIENCE: Duration = Duration::from_secs(12);
@@ -123,10 +121,7 @@ async fn check(
         && stored.is_some_and(|stored| stored.login().is_same(&login));
     let surveyed = response.survey.iter_mut().flat_map(|survey| &mut survey.topics);
     for topic in surveyed.filter(|topic| topic.partitions >= 0) {
-        let id = listing
-            .topics
-            .get(topic.name.as_str())
-            .and_then(|there| topics::id_here(&call.image, &listing, there));
+        let id = listing.topics.get(topic.name.as_str()).and_then(|there| listing.id_of(there));
         topic.obstacle = compare(call, mirror, id, topic).err().map(text);
     }
     if let Some(survey) = &mut response.survey {
@@ -169,7 +164,7 @@ async fn check(
 /// yields when the disk fills up. `None`: this broker uploads nothing.
 fn tiered_partition_bytes(call: &Call, broker: &BrokerContext) -> Option<i64> {
     let (config, tiering) = (broker.config.current(), broker.replicas.tiering());
-    tiering.objects.as_ref().filter(|_| call.image.metadata_level() >= TIER_LEVEL)?;
+    tiering.objects.as_ref()?;
     let sources = topic_config_sources(&call.image, broker.mirroring.broker, &config.properties, "");
     let retained = TopicConfig::resolve(&sources).local_retention_bytes.max(0);
     Some(retained.saturating_add_unsigned(2 * tiering.object_bytes))
@@ -348,11 +343,7 @@ fn compare(call: &Call, mirror: &str, id: Option<TopicId>, topic: &mut SurveyedT
     if !call.may_quietly(Operation::AlterConfigs, Resource::Topic(&topic.name)) {
         return Err("you lack the permission ALTER_CONFIGS on this topic name in this cluster".to_owned());
     }
-    let id = id.ok_or(if call.image.metadata_level() < STAND_IN_LEVEL {
-        topics::NEEDS_LEVEL
-    } else {
-        "the source is just making it"
-    })?;
+    let id = id.ok_or("the source is just making it")?;
     let Some(here) = call.image.topic(topic.name.as_str()) else { return Ok(()) };
     let copied_by = here.mirror.as_ref().filter(|copy| !copy.removed).map(|copy| &*copy.mirror);
     (topic.exists_here, topic.is_writable_here) = (true, copied_by.is_none());

@@ -13,8 +13,8 @@ use protocol::mirror::synchronous::{
 
 use super::fetch_commits::require_copy;
 use crate::api::BrokerContext;
-use crate::replica::holding::Confirmed;
-use crate::replica::state::CopyReport;
+use broker_replica::holding::Confirmed;
+use broker_replica::state::CopyReport;
 
 pub async fn handle(
     call: &Call,

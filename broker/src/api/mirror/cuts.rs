@@ -10,8 +10,8 @@ use common::process::concurrent::spawn_blocking;
 use protocol::mirror::DescribeMirrorsResponse;
 use protocol::mirror::cut_detail::{self, CutDetail};
 
-use crate::log::Tail;
-use crate::mirror::Mirroring;
+use broker_log::Tail;
+use broker_mirroring::Mirroring;
 
 /// For all partitions of one request. A command waits only a few seconds for each broker.
 const COUNTING: Duration = Duration::from_secs(1);

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use common::config::mirror::TRUE_OFFSETS_LEVEL;
 use common::ids::{BrokerId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::names::TRANSACTION_TOPIC;
@@ -54,9 +53,8 @@ pub async fn handle(
     response
 }
 
-/// None at a lower metadata level: an older broker would never answer for the coordinators that it runs.
 fn transaction_coordinators(image: &MetadataImage, me: BrokerId) -> Vec<KnownCoordinator> {
-    let topic = image.topic(TRANSACTION_TOPIC).filter(|_| image.metadata_level() >= TRUE_OFFSETS_LEVEL);
+    let topic = image.topic(TRANSACTION_TOPIC);
     let known = topic.into_iter().flat_map(|topic| &topic.partitions).map(|partition| KnownCoordinator {
         leader_epoch: partition.registration.leader_epoch.0,
         is_this_broker: partition.registration.leader == Some(me),
@@ -106,16 +104,13 @@ mod tests {
     use common::metadata::features::METADATA_FEATURE;
 
     use super::*;
-    use crate::coordinator::testing::{ME, image, topic_id};
+    use broker_coordinator::testing::{ME, image, topic_id};
 
     #[test]
-    fn a_drain_waits_for_no_coordinator_while_an_older_broker_may_run_one() {
+    fn a_drain_learns_which_transaction_coordinators_this_broker_runs() {
         let mut image = MetadataImage::clone(&image(topic_id(1), &[(ME, 0), (BrokerId(2), 0)]));
         image.topics.by_name.insert(TRANSACTION_TOPIC.into(), topic_id(1));
-        for (level, awaited) in [(TRUE_OFFSETS_LEVEL - 1, vec![]), (TRUE_OFFSETS_LEVEL, vec![true, false])] {
-            image.features.insert(METADATA_FEATURE.into(), level);
-            let told = transaction_coordinators(&image, ME);
-            assert_eq!(Vec::from_iter(told.iter().map(|known| known.is_this_broker)), awaited);
-        }
+        let told = transaction_coordinators(&image, ME);
+        assert_eq!(Vec::from_iter(told.iter().map(|known| known.is_this_broker)), [true, false]);
     }
 }

@@ -33,11 +33,11 @@ use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 use crate::api::BrokerContext;
 use crate::api::moving::{client_listeners, consumers};
 use crate::api::remote::complete_point;
-use crate::mirror::Mirroring;
-use crate::mirror::coordinator::StateRecord;
-use crate::mirror::lag::Silence;
-use crate::mirror::synchronous::settler;
-use crate::mirror::view::{Now, ViewEntry};
+use broker_mirroring::Mirroring;
+use broker_mirroring::coordinator::StateRecord;
+use broker_mirroring::lag::Silence;
+use broker_mirroring::synchronous::settler;
+use broker_mirroring::view::{Now, ViewEntry};
 
 use super::{bootstrap_of, evidence, past_retention, probes, text, witness_status};
 
@@ -206,7 +206,7 @@ pub fn faults_outside_mirrors(broker: &BrokerContext, image: &MetadataImage) -> 
     let ordinary =
         topics.filter(|topic| topic.mirror.as_ref().is_none_or(|of| !image.mirrors.contains_key(&of.mirror)));
     let damage = ordinary.flat_map(|topic| broker.mirroring.log_damage(topic));
-    let damage = damage.map(|reason| reason.reported_at(image.metadata_level()));
+    let damage = damage.map(|reason| reason.reported());
     // The check of a mirror names the listeners that follow it.
     let of_listeners = probes::faults_of_listeners(broker, |pair| {
         !image.mirrors.keys().any(|name| pair.follows_mirror(image, name))

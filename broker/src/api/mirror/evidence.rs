@@ -9,7 +9,7 @@ use protocol::mirror::describe_mirrors::DescribedMirror;
 
 use super::storage_evidence;
 use crate::api::BrokerContext;
-use crate::mirror::metadata_sync::topics::mirrored;
+use broker_mirroring::metadata_sync::topics::mirrored;
 
 /// What does not depend on a mirror.
 pub fn of_broker(broker: &BrokerContext, image: &MetadataImage) -> Vec<Evidence> {

@@ -9,7 +9,7 @@ use protocol::mirror::credentials::{CredentialName, Hidden, StoredCredential};
 use protocol::mirror::{ExportScramCredentialsRequest, ExportScramCredentialsResponse};
 
 use crate::api::BrokerContext;
-use crate::own_rights::privileged_users;
+use broker_metadata::own_rights::privileged_users;
 
 type Exported = Result<ExportScramCredentialsResponse, (ErrorCode, String)>;
 

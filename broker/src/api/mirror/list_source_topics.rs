@@ -12,8 +12,8 @@ use protocol::mirror::list_source_topics::SourceTopic;
 use protocol::mirror::{ListSourceTopicsRequest, ListSourceTopicsResponse};
 
 use crate::api::BrokerContext;
-use crate::coordinator::search;
-use crate::mirror::source::SourceMetadata;
+use broker_coordinator::search;
+use broker_mirroring::source::SourceMetadata;
 
 use super::{source_code, source_groups, text};
 
@@ -80,7 +80,7 @@ pub(super) fn matching(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mirror::source::SourceTopic as Topic;
+    use broker_mirroring::source::SourceTopic as Topic;
 
     #[test]
     fn a_name_at_the_source_means_that_topic_and_internal_ones_are_left_out() {

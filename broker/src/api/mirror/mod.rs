@@ -48,8 +48,8 @@ use common::metadata::record::{ConfigResource, ConfigResourceType};
 use protocol::StrBytes;
 
 use crate::api::BrokerContext;
-use crate::mirror::coordinator::service::has_same_coordinators;
-use crate::mirror::plan::source_code;
+use broker_mirroring::coordinator::service::has_same_coordinators;
+use broker_mirroring::plan::source_code;
 
 const ELECTION_PATIENCE: Duration = Duration::from_secs(1);
 

@@ -13,8 +13,8 @@ use kagami_mirror::status::past_retention::{PastRetention, Share};
 use protocol::mirror::describe_mirrors::TopicPastRetention;
 
 use super::tier::ids;
-use crate::log::{MayPass, Retention, SharedLog};
-use crate::mirror::Mirroring;
+use broker_log::{MayPass, Retention, SharedLog};
+use broker_mirroring::Mirroring;
 
 /// For all logs of one mirror. A bucket that does not answer must not hold up the preview of a failover.
 const COUNTING: Duration = Duration::from_millis(700);

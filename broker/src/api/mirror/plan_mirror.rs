@@ -15,10 +15,10 @@ use tokio::time::timeout;
 use super::check_mirror_source::{PATIENCE, given_settings, take_turn};
 use super::{source_code, text};
 use crate::api::BrokerContext;
-use crate::mirror::Mirroring;
-use crate::mirror::driver::plain::listed_topics;
-use crate::mirror::plan::{PEER_TIMEOUT, Plan, given_up, new_source_of, source_of};
-use crate::mirror::source::{SourceClient, SourceIdentity};
+use broker_mirroring::Mirroring;
+use broker_mirroring::driver::plain::listed_topics;
+use broker_mirroring::plan::{PEER_TIMEOUT, Plan, given_up, new_source_of, source_of};
+use broker_mirroring::source::{SourceClient, SourceIdentity};
 
 type Refusal = (ErrorCode, String);
 
@@ -42,10 +42,6 @@ pub(super) async fn answer(
     if has_configs {
         call.require(Verb::Create, Kind::Mirror, &mirror)
             .map_err(|denied| (denied.code(), denied.to_string()))?;
-    }
-    if request.include_cuts && image.metadata_level() < 2 {
-        let why = "older brokers save no records, so this command needs `kagami quorum upgrade` first";
-        return Err((ErrorCode::UnsupportedVersion, why.to_owned()));
     }
     let (client, turn) = match mirroring.manager.source(&mirror, &image) {
         Some(client) if has_configs && is_other_source(&image, &mirror, &request.new_source) => {

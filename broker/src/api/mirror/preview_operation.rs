@@ -13,8 +13,8 @@ use protocol::rights::{self, Verb};
 
 use super::{plan_mirror, text};
 use crate::api::BrokerContext;
-use crate::mirror::driver::plain;
-use crate::mirror::driver::reverse::{self, PartnerAnswer};
+use broker_mirroring::driver::plain;
+use broker_mirroring::driver::reverse::{self, PartnerAnswer};
 
 pub async fn handle(
     call: &Call,

@@ -11,8 +11,8 @@ use protocol::mirror::read_mirror_states::{ReadPartitionState, ReadTopicState};
 use protocol::mirror::{ReadMirrorStatesRequest, ReadMirrorStatesResponse};
 
 use crate::api::BrokerContext;
-use crate::mirror::coordinator::StateKey;
-use crate::mirror::coordinator::service::read_result;
+use broker_mirroring::coordinator::StateKey;
+use broker_mirroring::coordinator::service::read_result;
 
 use super::{await_elected_shards, text};
 

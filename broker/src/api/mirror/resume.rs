@@ -21,7 +21,7 @@ use tracing::warn;
 use super::text;
 use crate::api::BrokerContext;
 use crate::api::error::ApiError;
-use crate::mirror::plan;
+use broker_mirroring::plan;
 
 /// A loss can pass: the source answers again, or retention here gives the records up.
 const COUNT_AGAIN: Duration = Duration::from_secs(5);
@@ -106,5 +106,7 @@ async fn report_loss(broker: &BrokerContext, image: &MetadataImage, mirror: &str
         missing: text(loss),
         ..Default::default()
     };
-    crate::mirror::report::report(&broker.mirroring, &broker.controller, report).await.map_err(|(_, why)| why)
+    broker_mirroring::report::report(&broker.mirroring, &broker.controller, report)
+        .await
+        .map_err(|(_, why)| why)
 }

@@ -15,8 +15,8 @@ use protocol::{ApiKey, Request, Response, StrBytes};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-use crate::mirror::Mirroring;
-use crate::mirror::source::{SourceClient, metadata};
+use broker_mirroring::Mirroring;
+use broker_mirroring::source::{SourceClient, metadata};
 
 /// A survey holds all offsets of the source.
 static TURNS: Semaphore = Semaphore::const_new(2);

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::fetch_commits::require_copy;
 use crate::api::BrokerContext;
-use crate::mirror::witness::error::WitnessError;
+use broker_mirroring::witness::error::WitnessError;
 
 /// Only a trial waits for anything.
 pub(super) async fn answer(

@@ -10,8 +10,8 @@ use kagami_mirror::status::answers::weakness;
 use super::backup_coverage::has_chains;
 use super::tier::uploads;
 use crate::api::BrokerContext;
-use crate::tier::points::release::MISSED_POINTS;
-use crate::tier::sampler::{Sampled, next_sampled, sample_interval};
+use broker_tier::points::release::MISSED_POINTS;
+use broker_tier::sampler::{Sampled, next_sampled, sample_interval};
 
 const MISSED_READS: u32 = 3;
 /// Of one test read.

@@ -9,7 +9,6 @@ use common::ids::{BrokerId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::record::ConfigResourceType;
-use common::metadata::tier::TIER_LEVEL;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::words::{duration, flag};
@@ -22,9 +21,9 @@ use crate::api::BrokerContext;
 use crate::api::remote::keeper::wipes;
 use crate::api::remote::{PointFacts, findings};
 use crate::api::topic_names::is_internal;
-use crate::metadata::topic_config_sources;
-use crate::replica::tiered::{TierSummary, without_details};
-use crate::tier::points::due_for_adoption;
+use broker_metadata::topic_config_sources;
+use broker_replica::tiered::{TierSummary, without_details};
+use broker_tier::points::due_for_adoption;
 
 /// As many as a finding lists in its JSON.
 const MOST_NAMED: usize = 100;
@@ -149,8 +148,7 @@ pub fn described(call: &Call, broker: &BrokerContext, image: &MetadataImage) -> 
 
 /// The topics that could use this broker's store, and for which nobody has decided against it. `None`: there is none.
 pub fn not_tiered(call: &Call, broker: &BrokerContext, image: &MetadataImage) -> Option<Box<Names>> {
-    let has_store = broker.replicas.tiering().objects.is_some() && image.metadata_level() >= TIER_LEVEL;
-    if !has_store || !call.sees(Resource::Cluster) {
+    if broker.replicas.tiering().objects.is_none() || !call.sees(Resource::Cluster) {
         return None;
     }
     let file = &broker.certificates.file.properties;

@@ -16,9 +16,9 @@ use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 
 use super::text;
 use crate::api::BrokerContext;
-use crate::log::commits;
-use crate::mirror::Mirroring;
-use crate::mirror::metadata_sync::findings::printable;
+use broker_log::commits;
+use broker_mirroring::Mirroring;
+use broker_mirroring::metadata_sync::findings::printable;
 
 const MOST_REFUSED_NAMED: usize = 1_000;
 /// For all partitions of one request. Beyond one of these limits, the commits of a partition are not known.

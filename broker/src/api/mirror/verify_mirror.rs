@@ -20,14 +20,14 @@ use tokio::sync::OnceCell;
 use tracing::warn;
 
 use crate::api::BrokerContext;
-use crate::log::{ReadError, Retention, patiently};
-use crate::mirror::Mirroring;
-use crate::mirror::deps::LocalPartition;
-use crate::mirror::source::SourceClient;
-use crate::mirror::source::policy::{self, CleaningPolicy};
-use crate::mirror::verify::head::Expected;
-use crate::mirror::verify::rules::rules;
-use crate::mirror::verify::run::{Verified, VerifyError, VerifyTarget, verify_partition};
+use broker_log::{ReadError, Retention, patiently};
+use broker_mirroring::Mirroring;
+use broker_mirroring::deps::LocalPartition;
+use broker_mirroring::source::SourceClient;
+use broker_mirroring::source::policy::{self, CleaningPolicy};
+use broker_mirroring::verify::head::Expected;
+use broker_mirroring::verify::rules::rules;
+use broker_mirroring::verify::run::{Verified, VerifyError, VerifyTarget, verify_partition};
 
 use super::text;
 

@@ -9,13 +9,12 @@ use common::metadata::witness::Agreement;
 use kagami_mirror::synchronous::arming::described_arming;
 use kagami_mirror::synchronous::witness::holds::source_of;
 use kagami_mirror::synchronous::witness::manual::{claimable, may_win};
-use kagami_mirror::synchronous::witness::outage::OUTAGE_LEVEL;
 use protocol::mirror::arming::{ArmingState, DescribedArming, DescribedWatch, StandBack, WitnessContact};
 use tokio::time::timeout;
 
 use super::text;
 use crate::api::BrokerContext;
-use crate::mirror::Mirroring;
+use broker_mirroring::Mirroring;
 
 /// An error of the store can name its address and its bucket.
 const HIDDEN: &str = "(the details need DESCRIBE on the cluster)";
@@ -37,7 +36,7 @@ pub fn of_standby(
         detail: if sees_cluster || detail.is_empty() { text(detail) } else { text(HIDDEN) },
         contact: agreement.map(|agreement| contact(mirroring, &agreement, sees_cluster)),
         has_source_lost_witness: agreement
-            .is_some_and(|it| counts_outages(image, &it) && mirroring.witness.is_lost_at_source(&it)),
+            .is_some_and(|it| it.is_on() && mirroring.witness.is_lost_at_source(&it)),
         is_successor: mirroring.is_successor(image, mirror),
         successor_lack: mirroring.successor_lack(image, mirror).map(text),
         ..described
@@ -69,13 +68,9 @@ pub fn of_source(
         stand_back,
         contact: contact(&broker.mirroring, &agreement, sees_cluster),
         has_lost_witness: stand_back == StandBack::No
-            && counts_outages(image, &agreement)
+            && agreement.is_on()
             && broker.mirroring.witness.is_lost(&agreement),
     })
-}
-
-fn counts_outages(image: &MetadataImage, agreement: &Agreement) -> bool {
-    agreement.is_on() && image.metadata_level() >= OUTAGE_LEVEL
 }
 
 fn contact(mirroring: &Mirroring, agreement: &Agreement, sees_cluster: bool) -> WitnessContact {

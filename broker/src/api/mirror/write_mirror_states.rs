@@ -12,9 +12,9 @@ use protocol::mirror::write_mirror_states::{WrittenPartition, WrittenTopic};
 use protocol::mirror::{WriteMirrorStatesRequest, WriteMirrorStatesResponse};
 
 use crate::api::BrokerContext;
-use crate::mirror::coordinator::StateKey;
-use crate::mirror::coordinator::codec::{coordinator_code, from_write_state, refusal_code};
-use crate::mirror::deps::StateWrite;
+use broker_mirroring::coordinator::StateKey;
+use broker_mirroring::coordinator::codec::{coordinator_code, from_write_state, refusal_code};
+use broker_mirroring::deps::StateWrite;
 
 use super::{await_elected_shards, text};
 

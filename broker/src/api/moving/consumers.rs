@@ -9,9 +9,9 @@ use protocol::mirror::push_state::TopicConsumers;
 
 use super::{is_from_mirror, stays};
 use crate::api::BrokerContext;
-use crate::mirror::to_kafka::push::Fetching;
-use crate::replica::fetch::SessionMetadata;
-use crate::replica::fetch_session::{FetchPartition, PartitionKey};
+use broker_mirroring::to_kafka::push::Fetching;
+use broker_replica::fetch::SessionMetadata;
+use broker_replica::fetch_session::{FetchPartition, PartitionKey};
 
 /// For a fetch that is not a follower's. The request of an idle session names no partition.
 pub fn note_fetch<'a>(

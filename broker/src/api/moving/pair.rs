@@ -11,7 +11,7 @@ use common::metadata::MetadataImage;
 use common::network::probe::Reception;
 use common::service::Session;
 use kagami_mirror::reason::evidence::Observation;
-use kagami_mirror::sides::role::{keeps_roles, listener};
+use kagami_mirror::sides::role::listener;
 use parking_lot::{Mutex, RwLock};
 use protocol::mirror::roles::{DescribedListener, ListenerFacts, ListenerState};
 use tokio::sync::Notify;
@@ -134,7 +134,7 @@ impl ListenerPair {
             name: self.config.name.clone().into(),
             mirror_name: known.facts.mirror_name.clone(),
             state: known.state,
-            follows_nothing: keeps_roles(image) && listener::follows_nothing(image, &known.facts),
+            follows_nothing: listener::follows_nothing(image, &known.facts),
             has_copy: known.copy_asked.is_some_and(|at| at.elapsed() < COPY_IS_REMEMBERED),
             pair_id: listener::followed(image, &known.facts)
                 .and_then(|role| Some(role.pair.as_ref()?.id.to_string().into())),

@@ -17,8 +17,8 @@ use uuid::Uuid;
 use super::{Departure, standing_back};
 use crate::api::current_leader::leads_elsewhere;
 use crate::api::{BrokerContext, handler};
-use crate::replica::error::{PartitionError, ReadFailure};
-use crate::replica::fetch::FetchAnswer;
+use broker_replica::error::{PartitionError, ReadFailure};
+use broker_replica::fetch::FetchAnswer;
 
 /// KIP-1102.
 const FIRST_METADATA_WITH_REBOOTSTRAP: i16 = 13;

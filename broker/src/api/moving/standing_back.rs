@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use crate::api::BrokerContext;
-use crate::metadata::lifecycle::is_unfenced;
+use broker_metadata::lifecycle::is_unfenced;
 
 const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
 

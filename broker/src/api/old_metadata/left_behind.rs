@@ -17,8 +17,8 @@ use tracing::{info, warn};
 
 use super::isolation::{Isolation, Opinion};
 use crate::api::{BrokerContext, moving};
-use crate::replica::error::PartitionError;
-use crate::replica::fetch::FetchAnswer;
+use broker_replica::error::PartitionError;
+use broker_replica::fetch::FetchAnswer;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// Longer than an election of the controllers takes.

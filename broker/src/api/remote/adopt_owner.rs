@@ -17,12 +17,12 @@ use tracing::{info, warn};
 use super::assist_restore::ask;
 use super::{Refusal, objects, present_owner, propose, time_limit};
 use crate::api::BrokerContext;
-use crate::tier::owner_object::OwnerObject;
-use crate::tier::paths::{adoption_key, owner_key};
-use crate::tier::points::audit::{self, Audit};
-use crate::tier::points::catalog::Catalog;
-use crate::tier::points::folders::{Silence, catalog, is_adopted, silences, unnamed_objects};
-use crate::tier::points::release::Release;
+use broker_tier::owner_object::OwnerObject;
+use broker_tier::paths::{adoption_key, owner_key};
+use broker_tier::points::audit::{self, Audit};
+use broker_tier::points::catalog::Catalog;
+use broker_tier::points::folders::{Silence, catalog, is_adopted, silences, unnamed_objects};
+use broker_tier::points::release::Release;
 
 const LEADER_PATIENCE: Duration = Duration::from_secs(10);
 const MOST_NAMED: usize = 1_000;

@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep};
 
 use super::{METADATA_PATIENCE, Refusal};
 use crate::api::BrokerContext;
-use crate::log::SharedLog;
-use crate::tier::moment::saved_partitions;
-use crate::tier::points::format::SavedGroup;
+use broker_log::SharedLog;
+use broker_tier::moment::saved_partitions;
+use broker_tier::points::format::SavedGroup;
 
 /// Their commits share the batches of the coordinators' logs.
 const GROUPS_AT_ONCE: usize = 128;

@@ -9,9 +9,9 @@ use kagami_mirror::reason::bearing::Mark;
 use super::keeper::note_sweep;
 use super::{objects, propose};
 use crate::api::BrokerContext;
-use crate::tier::points::account::Account;
-use crate::tier::points::keeping::Keeping;
-use crate::tier::points::sweeping::{Deleted, MOST_REQUESTS, Sweeper};
+use broker_tier::points::account::Account;
+use broker_tier::points::keeping::Keeping;
+use broker_tier::points::sweeping::{Deleted, MOST_REQUESTS, Sweeper};
 
 /// What the next restore points take from the process.
 #[derive(Clone, Default)]

@@ -14,10 +14,10 @@ use tokio::time::sleep;
 use tracing::debug;
 
 use crate::api::BrokerContext;
-use crate::tier::moment::Moment;
-use crate::tier::points::format::PointName;
-use crate::tier::points::reading::{ReadError, summary};
-use crate::tier::store::{Store, StoreError};
+use broker_tier::moment::Moment;
+use broker_tier::points::format::PointName;
+use broker_tier::points::reading::{ReadError, summary};
+use broker_tier::store::{Store, StoreError};
 
 const POINTS_AT_ONCE: usize = 16;
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(5);

@@ -7,8 +7,8 @@ use protocol::rights::{Kind, Verb};
 
 use super::{Refusal, objects};
 use crate::api::BrokerContext;
-use crate::tier::points::folders::catalog;
-use crate::tier::points::reading::describe_catalog;
+use broker_tier::points::folders::catalog;
+use broker_tier::points::reading::describe_catalog;
 
 fn described(owner: &Owner, is_present: bool, adopted_ms: Option<i64>) -> DescribedOwner {
     let cluster_id = owner.cluster_id.to_string().into();

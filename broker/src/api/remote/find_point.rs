@@ -13,13 +13,13 @@ use tokio::time::timeout;
 use super::adopt_owner::running;
 use super::{METADATA_PATIENCE, Refusal, objects, propose};
 use crate::api::BrokerContext;
-use crate::tier::points::Needed;
-use crate::tier::points::anchor::{Anchor, Swept, candidates};
-use crate::tier::points::catalog::{Catalog, derived_id, is_listed};
-use crate::tier::points::folders::{catalog, release_of, silences};
-use crate::tier::points::format::PointName;
-use crate::tier::points::reading::{self, describe_catalog, describe_listed};
-use crate::tier::store::Store;
+use broker_tier::points::Needed;
+use broker_tier::points::anchor::{Anchor, Swept, candidates};
+use broker_tier::points::catalog::{Catalog, derived_id, is_listed};
+use broker_tier::points::folders::{catalog, release_of, silences};
+use broker_tier::points::format::PointName;
+use broker_tier::points::reading::{self, describe_catalog, describe_listed};
+use broker_tier::store::Store;
 
 pub(super) struct Found {
     /// As the operator gives it.

@@ -14,11 +14,11 @@ use protocol::restore::ForgottenOffsets;
 use super::present_owner::expired_term_changes;
 use super::{Refusal, objects};
 use crate::api::BrokerContext;
-use crate::tier::ownership::OwnerProblem;
-use crate::tier::points::audit::{self, Audit};
-use crate::tier::points::catalog::Catalog;
-use crate::tier::points::folders::{catalog, is_adopted};
-use crate::tier::points::rehearsals::{earlier_backups, is_known, without_rehearsals};
+use broker_tier::ownership::OwnerProblem;
+use broker_tier::points::audit::{self, Audit};
+use broker_tier::points::catalog::Catalog;
+use broker_tier::points::folders::{catalog, is_adopted};
+use broker_tier::points::rehearsals::{earlier_backups, is_known, without_rehearsals};
 
 /// The limit applies to each folder.
 const MOST_TOPICS: usize = 100;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::{BrokerId, MetadataOffset, RunId};
 use common::metadata::MetadataImage;
-use common::metadata::tier::{EarlierOwner, NewPoint, TierProposal, WIPES_LEVEL};
+use common::metadata::tier::{EarlierOwner, NewPoint, TierProposal};
 use common::names::OFFSETS_TOPIC;
 use common::process::clock::{Clock, SystemClock};
 use common::process::concurrent::{join_all, spawn_blocking};
@@ -31,19 +31,18 @@ use super::read_back::keep_reading_back;
 use super::{METADATA_PATIENCE, Points, Refusal, objects, propose};
 use crate::api::BrokerContext;
 use crate::api::mirror::describe_mirrors;
-use crate::metadata::lifecycle::is_unfenced;
-use crate::mirror::metadata_sync::defaults::KnownFiles;
-use crate::tier::backup::{BackupRules, Extra};
-use crate::tier::moment::MOMENT_LEVEL;
-use crate::tier::ownership::{OwnerCheck, OwnerProblem};
-use crate::tier::points::account::Account;
-use crate::tier::points::format::{self, MOST_SECTION_BYTES, PointName, Summary, TieredTopic};
-use crate::tier::points::rebuild::defaults;
-use crate::tier::points::release::MISSED_POINTS;
-use crate::tier::points::sweeping::{Deleted, MOST_REQUESTS, SweepError, Sweeper};
-use crate::tier::points::wipes::Loss;
-use crate::tier::points::{needs_of, writing};
-use crate::tier::store::StoreError;
+use broker_metadata::lifecycle::is_unfenced;
+use broker_mirroring::metadata_sync::defaults::KnownFiles;
+use broker_tier::backup::{BackupRules, Extra};
+use broker_tier::ownership::{OwnerCheck, OwnerProblem};
+use broker_tier::points::account::Account;
+use broker_tier::points::format::{self, MOST_SECTION_BYTES, PointName, Summary, TieredTopic};
+use broker_tier::points::rebuild::defaults;
+use broker_tier::points::release::MISSED_POINTS;
+use broker_tier::points::sweeping::{Deleted, MOST_REQUESTS, SweepError, Sweeper};
+use broker_tier::points::wipes::Loss;
+use broker_tier::points::{needs_of, writing};
+use broker_tier::store::StoreError;
 
 const PARTITIONS_AT_ONCE: usize = 16;
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(5);
@@ -347,7 +346,7 @@ async fn write_point(
     let objects = objects(broker)?;
     let topic_defaults = broker.mirroring.manager.mirrors().broker_defaults().distinct(&before, files).await;
     let Gathered { pages, silent, metadata_offset } = gather(broker, &before).await;
-    let has_moment = ownership.is_ok() && before.metadata_level() >= MOMENT_LEVEL;
+    let has_moment = ownership.is_ok();
     let seen =
         if has_moment { Some(moments.observe(size_bytes(&pages) > 0, complete_from_ms).await) } else { None };
     let metadata_offset = seen.as_ref().map_or(metadata_offset, |it| it.metadata_offset.max(metadata_offset));
@@ -363,16 +362,13 @@ async fn write_point(
     let (mut point, owner) = point.zip(owner).ok_or_else(|| outdated("the cluster has a new owner"))?;
     let name = PointName { owner, offset: image.offset, term: image.term };
     let (key, groups_read_at, mut snapshot) = (name.key(), before.offset, MetadataImage::clone(&image));
-    if image.metadata_level() >= MOMENT_LEVEL {
-        defaults::save(&mut snapshot, &topic_defaults);
-    }
+    defaults::save(&mut snapshot, &topic_defaults);
     account(broker, &image).save(&mut snapshot);
-    let seen = seen.filter(|_| image.metadata_level() >= MOMENT_LEVEL);
     let (moment_ms, moment) = seen.map(|seen| moments.conclude(seen, &before, &mut snapshot)).unzip();
     let written_ms = moment_ms.unwrap_or_else(|| SystemClock::new().now_ms());
     let topics = TieredTopic::all(&snapshot, moment.as_ref());
     let mut summary = Summary { written_ms, groups_read_at, silent, topics, moment, watch: None };
-    if summary.moment.is_some() && image.metadata_level() >= WIPES_LEVEL {
+    if summary.moment.is_some() {
         let watching = wipes::watch(broker, &objects, previous, (&mut summary, &snapshot), &topic_defaults);
         point.wiped = Box::pin(watching).await;
     }

@@ -45,11 +45,11 @@ use tokio::time::timeout;
 pub use self::keeper::PointFacts;
 use self::orders::Orders;
 use super::BrokerContext;
-use crate::metadata::ChannelError;
-use crate::tier::objects::{ObjectError, Objects};
-use crate::tier::ownership::OwnerProblem;
-use crate::tier::points::reading::ReadError;
-use crate::tier::store::StoreError;
+use broker_metadata::ChannelError;
+use broker_tier::objects::{ObjectError, Objects};
+use broker_tier::ownership::OwnerProblem;
+use broker_tier::points::reading::ReadError;
+use broker_tier::store::StoreError;
 
 /// Each may hold a metadata snapshot and all groups of a point.
 const REQUESTS_AT_ONCE: usize = 2;

@@ -10,14 +10,14 @@ use tracing::warn;
 use super::adopt_owner::{loss_of, note_accepted, unaccepted};
 use super::{Refusal, objects};
 use crate::api::BrokerContext;
-use crate::tier::owner_object::OwnerObject;
-use crate::tier::ownership::OwnerProblem;
-use crate::tier::paths::owner_key;
-use crate::tier::points::audit::{self, TermChange};
-use crate::tier::points::catalog::Catalog;
-use crate::tier::points::folders::{catalog, owner_object, stored_release};
-use crate::tier::points::reading::{self, ReadError};
-use crate::tier::store::{Store, StoreError};
+use broker_tier::owner_object::OwnerObject;
+use broker_tier::ownership::OwnerProblem;
+use broker_tier::paths::owner_key;
+use broker_tier::points::audit::{self, TermChange};
+use broker_tier::points::catalog::Catalog;
+use broker_tier::points::folders::{catalog, owner_object, stored_release};
+use broker_tier::points::reading::{self, ReadError};
+use broker_tier::store::{Store, StoreError};
 
 pub(super) async fn handle(
     broker: &BrokerContext,

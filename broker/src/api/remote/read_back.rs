@@ -9,10 +9,10 @@ use tracing::debug;
 
 use super::keeper::tell;
 use crate::api::BrokerContext;
-use crate::tier::points::catalog::is_listed;
-use crate::tier::points::format::{PointName, Summary};
-use crate::tier::points::reading::{ReadError, read_back};
-use crate::tier::upkeep_interval;
+use broker_tier::points::catalog::is_listed;
+use broker_tier::points::format::{PointName, Summary};
+use broker_tier::points::reading::{ReadError, read_back};
+use broker_tier::upkeep_interval;
 
 const SHORTEST_PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(5);

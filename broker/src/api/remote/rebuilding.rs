@@ -18,10 +18,10 @@ use tracing::info;
 
 use super::{Refusal, objects, propose};
 use crate::api::BrokerContext;
-use crate::coordinator::locator::partition_for;
-use crate::tier::points::format::{GroupKind, PointName, SavedGroup, Section};
-use crate::tier::points::reading::StoredPoint;
-use crate::tier::points::rebuild::groups::SavedAt;
+use broker_coordinator::locator::partition_for;
+use broker_tier::points::format::{GroupKind, PointName, SavedGroup, Section};
+use broker_tier::points::reading::StoredPoint;
+use broker_tier::points::rebuild::groups::SavedAt;
 
 /// Their records share the batches of the coordinators' logs.
 const GROUPS_AT_ONCE: usize = 128;

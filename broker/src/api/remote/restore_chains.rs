@@ -7,9 +7,9 @@ use protocol::ErrorCode;
 use protocol::restore::RestoreTopicRequest;
 
 use super::{Refusal, time_limit};
-use crate::tier::chains::{READING_TIME, find_damage, missing};
-use crate::tier::objects::Objects;
-use crate::tier::paths::run_folder;
+use broker_tier::chains::{READING_TIME, find_damage, missing};
+use broker_tier::objects::Objects;
+use broker_tier::paths::run_folder;
 
 const PARTITIONS_AT_ONCE: usize = 32;
 

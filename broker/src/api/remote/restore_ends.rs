@@ -11,9 +11,9 @@ use protocol::restore::{EndOffset, OlderRecords, RestoreTopicRequest, Span};
 use tokio::time::Instant;
 
 use super::Refusal;
-use crate::tier::objects::Objects;
-use crate::tier::points::ends::{Survey, WantedEnd, pages_each, split_batch, survey};
-use crate::tier::points::older::{Older, Search};
+use broker_tier::objects::Objects;
+use broker_tier::points::ends::{Survey, WantedEnd, pages_each, split_batch, survey};
+use broker_tier::points::older::{Older, Search};
 
 const PARTITIONS_AT_ONCE: usize = 32;
 

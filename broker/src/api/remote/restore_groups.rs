@@ -19,9 +19,9 @@ use super::assist_restore::ask;
 use super::{Refusal, find_point, objects};
 use crate::api::BrokerContext;
 use crate::api::admin::coordinator_topics::CoordinatorTopic;
-use crate::tier::points::format::{PointError, SavedGroup, Section, Summary};
-use crate::tier::points::offsets::{Targets, Unfit};
-use crate::tier::points::reading::StoredPoint;
+use broker_tier::points::format::{PointError, SavedGroup, Section, Summary};
+use broker_tier::points::offsets::{Targets, Unfit};
+use broker_tier::points::reading::StoredPoint;
 
 const MOST_NAMED: usize = 10_000;
 /// The limits of one request to a coordinator.

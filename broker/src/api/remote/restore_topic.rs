@@ -7,7 +7,7 @@ use std::time::Duration;
 use common::ids::{MetadataOffset, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::metadata::tier::{PartitionTier, RESTORED_LEVEL, TierProposal, TopicRestore};
+use common::metadata::tier::{PartitionTier, TierProposal, TopicRestore};
 use common::process::fault;
 use common::restore::ends_with_older;
 use common::security::acl::restored::{OpensWider, Original};
@@ -23,21 +23,18 @@ use super::restore_orphans::require_all_records;
 use super::restore_warnings::of_late_partitions;
 use super::{Refusal, find_point, objects, propose, restore_chains, time_limit};
 use crate::api::BrokerContext;
-use crate::tier::paths::run_folder;
-use crate::tier::points::ends::Survey;
-use crate::tier::points::format::{PointName, Summary};
-use crate::tier::points::older::Search;
-use crate::tier::points::reading::StoredPoint;
-use crate::tier::points::rebuild::defaults::SavedDefaults;
+use broker_tier::paths::run_folder;
+use broker_tier::points::ends::Survey;
+use broker_tier::points::format::{PointName, Summary};
+use broker_tier::points::older::Search;
+use broker_tier::points::reading::StoredPoint;
+use broker_tier::points::rebuild::defaults::SavedDefaults;
 
 const MOST_NAMED: usize = 1_000;
 const MOST_ANCHORS: usize = 5;
 /// A preview may read batches for so long, to count the open transactions inside objects. The restore itself may do
 /// so to count older records, for which a preview has half its time.
 const COUNTING_TIME: Duration = Duration::from_secs(10);
-const NEEDS_LEVEL: &str = "below metadata level 5, the new topic still knows the producers of the original. Restart \
-                           idempotent producers before they write to it, or run `kagami quorum upgrade` before the \
-                           restore";
 
 pub(super) async fn handle(
     broker: &BrokerContext,
@@ -98,18 +95,12 @@ pub(super) async fn handle(
         let search = Search { before_ms: request.before_ms, until };
         older = older_behind(&objects, &in_point, &restore.partitions, search).await;
     }
-    let needs_level = image.metadata_level() < RESTORED_LEVEL;
     let response = RestoreTopicResponse {
         point: id,
         time_ms,
         older: Some(older),
         acls: Some(restore.acls.iter().map(|acl| acl.to_string().into()).collect()),
-        warnings: needs_level
-            .then(|| NEEDS_LEVEL.to_owned())
-            .into_iter()
-            .chain(late)
-            .map(Into::into)
-            .collect(),
+        warnings: late.into_iter().map(Into::into).collect(),
         ..report(&restore, surveys)
     };
     if !restore.partitions.iter().any(|it| it.saved().is_some_and(PartitionTier::has_ranges)) {

@@ -4,7 +4,7 @@ use common::ids::{TopicId, TopicIdPartition};
 use common::metadata::tier::RestoredPartition;
 use common::words::{rfc3339, some_of};
 
-use crate::tier::moment::Moment;
+use broker_tier::moment::Moment;
 
 /// `topic` is the id in the point.
 pub(super) fn of_late_partitions(

@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use crate::api::BrokerContext;
 use crate::api::current_leader::{CurrentLeaders, leads_elsewhere};
-use crate::mirror::drill_notes::RecordUse;
-use crate::share::delivery::{DeliveryError, FetchLimits, SessionError, SessionRequest};
+use broker_groups::share::delivery::{DeliveryError, FetchLimits, SessionError, SessionRequest};
+use broker_mirroring::drill_notes::RecordUse;
 
 const WHOLE_BATCHES: i8 = 0;
 const RECORD_LIMIT: i8 = 1;

@@ -8,7 +8,7 @@ use protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 
 use super::told;
 use crate::api::BrokerContext;
-use crate::coordinator::share_states::ShareStateError;
+use broker_coordinator::share_states::ShareStateError;
 
 pub async fn handle(
     call: &Call,

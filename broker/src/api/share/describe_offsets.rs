@@ -24,7 +24,7 @@ use protocol::{ErrorCode, Response, StrBytes};
 use super::{check_length, told, told_denial, topic_id};
 use crate::api::BrokerContext;
 use crate::api::moving::is_from_mirror;
-use crate::coordinator::share_states::{Answers, ShareStateError};
+use broker_coordinator::share_states::{Answers, ShareStateError};
 
 const FIRST_VERSION_WITH_LAG: i16 = 1;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);

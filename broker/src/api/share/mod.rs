@@ -14,7 +14,7 @@ use common::service::Call;
 use protocol::{ErrorCode, Request, Response, StrBytes, outcome};
 
 use super::BrokerContext;
-use crate::coordinator::share_states::ShareStateError;
+use broker_coordinator::share_states::ShareStateError;
 
 /// `None`: a request that is not about share groups.
 pub async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option<Response> {

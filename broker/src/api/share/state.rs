@@ -11,8 +11,8 @@ use protocol::messages::share_group_state::{Answer, StateRequest, StateResponse,
 
 use super::{check_length, told};
 use crate::api::BrokerContext;
-use crate::coordinator::share_states::ShareKey;
-use crate::share::state::Operation;
+use broker_coordinator::share_states::ShareKey;
+use broker_groups::share::state::Operation;
 
 pub async fn handle<Q: Operation>(
     call: &Call,

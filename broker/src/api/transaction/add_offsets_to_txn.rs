@@ -12,8 +12,8 @@ use protocol::{ErrorCode, StrBytes};
 use super::{VERSION_OF_OLD_CLIENTS, known_to_client};
 use crate::api::BrokerContext;
 use crate::api::admin::coordinator_topics::CoordinatorTopic;
-use crate::coordinator::locator::Locator;
-use crate::transaction::Producer;
+use broker_coordinator::locator::Locator;
+use broker_groups::transaction::Producer;
 
 const VERSION_OF_LIBRDKAFKA: i16 = 0;
 /// A commit usually follows the offsets within milliseconds.

@@ -5,7 +5,7 @@ use protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 
 use super::{VERSION_OF_OLD_CLIENTS, known_to_client};
 use crate::api::BrokerContext;
-use crate::transaction::{Ending, Producer, VERSION_2};
+use broker_groups::transaction::{Ending, Producer, VERSION_2};
 
 const LAST_VERSION_OF_LIBRDKAFKA: i16 = 1;
 const FIRST_VERSION_WITH_NEW_EPOCH: i16 = 5;

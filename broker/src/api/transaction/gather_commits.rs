@@ -15,9 +15,9 @@ use protocol::mirror::commits::{
 };
 
 use crate::api::BrokerContext;
-use crate::replica::commit_parts::Gather;
-use crate::replica::permits::Producer;
-use crate::transaction::offers::{FULL_ANSWER_BYTES, size_of_commit};
+use broker_groups::transaction::offers::{FULL_ANSWER_BYTES, size_of_commit};
+use broker_replica::commit_parts::Gather;
+use broker_replica::permits::Producer;
 
 /// Bounds the memory for a request that names very many commits.
 const COMMITS_AT_ONCE: usize = 128;

@@ -11,7 +11,7 @@ use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, Producer
 
 use super::known_to_client;
 use crate::api::BrokerContext;
-use crate::transaction::Producer;
+use broker_groups::transaction::Producer;
 
 pub async fn handle(
     call: &Call,

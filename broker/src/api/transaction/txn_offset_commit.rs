@@ -14,9 +14,9 @@ use protocol::{ErrorCode, StrBytes};
 use super::writes::ask_coordinator;
 use crate::api::BrokerContext;
 use crate::api::group::offset_commit::commit_known;
-use crate::replica::AppendFailure;
-use crate::replica::permits::{Intent, Producer};
-use crate::transaction::verification::{ClientAbility, Unverified};
+use broker_groups::transaction::verification::{ClientAbility, Unverified};
+use broker_replica::AppendFailure;
+use broker_replica::permits::{Intent, Producer};
 
 /// Older clients give up when they hear COORDINATOR_LOAD_IN_PROGRESS.
 const FIRST_VERSION_THAT_WAITS: i16 = 2;

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::api::BrokerContext;
 use crate::api::topic_names::is_internal;
-use crate::replica::permits::{Marker, Producer};
+use broker_replica::permits::{Marker, Producer};
 
 /// For the replication of all markers of a request.
 const TIMEOUT: Duration = Duration::from_secs(5);

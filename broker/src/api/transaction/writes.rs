@@ -12,10 +12,10 @@ use protocol::{ErrorCode, StrBytes};
 use crate::api::BrokerContext;
 use crate::api::admin::coordinator_topics::CoordinatorTopic;
 use crate::api::error::ApiError;
-use crate::log::AppendError;
-use crate::replica::permits::{Intent, Permit, Producer};
-use crate::replica::{AppendFailure, Partition};
-use crate::transaction::verification::{ClientAbility, Unverified, Verifier};
+use broker_groups::transaction::verification::{ClientAbility, Unverified, Verifier};
+use broker_log::AppendError;
+use broker_replica::permits::{Intent, Permit, Producer};
+use broker_replica::{AppendFailure, Partition};
 
 /// For each partition that gets a transactional batch.
 pub type Verified = HashMap<TopicIdPartition, Result<Permit, ApiError>>;

@@ -12,8 +12,8 @@ use tokio::task::JoinError;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
-use crate::log::{LogManager, SCRUB_CHECKPOINT_LEVEL, Scrub, ScrubCheckpoint};
-use crate::metadata::{DynamicBrokerConfig, MetadataCache};
+use broker_log::{LogManager, Scrub, ScrubCheckpoint};
+use broker_metadata::{DynamicBrokerConfig, MetadataCache};
 
 /// A broker that has just started needs its disks to catch up.
 const FIRST_PAUSE: Duration = Duration::from_secs(600);
@@ -39,7 +39,7 @@ pub async fn scrub_for_ever(
 ) {
     let clock = logs.scrub_progress.lock().clock.clone();
     let scrubbing = Scrubbing { logs, config, clock, progressed: Notify::new() };
-    tokio::join!(scrubbing.keep_reading(), scrubbing.keep_saving(&metadata));
+    tokio::join!(scrubbing.keep_reading(), scrubbing.keep_saving());
 }
 
 /// If each start began with a pause, a broker that restarts often would never renew its evidence. A long pass gives way
@@ -132,12 +132,9 @@ impl Scrubbing {
         i64::try_from(bytes).unwrap_or(i64::MAX).saturating_mul(1_000) / rate
     }
 
-    async fn keep_saving(&self, metadata: &MetadataCache) {
-        let mut images = metadata.watch();
+    async fn keep_saving(&self) {
         loop {
             self.progressed.notified().await;
-            // The cache lives as long as the broker.
-            let _ = images.wait_for(|image| image.metadata_level() >= SCRUB_CHECKPOINT_LEVEL).await;
             let checkpoint = self.logs.scrub_progress.lock().checkpoint;
             let checkpoint = checkpoint.on_clock(self.clock.steady_ms(), self.clock.now_ms());
             let logs = self.logs.clone();

@@ -21,9 +21,6 @@ pub use progress::{Ending, History, InSnapshot, Note, Observed, Progress, Saved}
 pub use snapshot::{end_at, history, in_snapshot, is_saved, saved_partitions};
 pub use timing::{Patience, Wish};
 
-/// The first level of `kagami.metadata.version` whose points have a moment.
-pub const MOMENT_LEVEL: i16 = 5;
-
 /// Times are by the writer's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moment {

@@ -13,7 +13,6 @@ use common::metadata::tier::RemoteRange;
 use kagami_reason::bearing::{Lack, Mark};
 
 pub(super) const RESOURCE: &str = "uncopied";
-const LEVEL: i16 = 7;
 /// Below it, the account has only the sentences of the marks.
 const FULL_LEVEL: i16 = 8;
 const MOST_MARKS: usize = 1_000;
@@ -42,7 +41,7 @@ impl Account {
             let packed = RemoteRange::pack(&self.damaged).into_iter().map(|byte| format!("{byte:02x}"));
             saved.extend((!self.damaged.is_empty()).then(|| (DAMAGED.to_owned(), packed.collect())));
         }
-        if level >= LEVEL && !saved.is_empty() {
+        if !saved.is_empty() {
             let resource =
                 ConfigResource { resource_type: ConfigResourceType::Broker, name: RESOURCE.into() };
             snapshot.configs.insert(resource, Arc::new(saved));

@@ -8,8 +8,6 @@ use tracing::warn;
 use crate::paths::{owner_folder, place_of};
 use crate::store::{Store, StoreError};
 
-/// The first level of `kagami.metadata.version` with the object. Below it, each sweep lists everything.
-pub(super) const POSITION_LEVEL: i16 = 5;
 /// S3 allows no longer key.
 const MOST_BYTES: usize = 1_024;
 

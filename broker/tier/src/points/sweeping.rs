@@ -19,7 +19,7 @@ use super::keeping::Keeping;
 use super::reading::{self, ReadError, next_page};
 use super::release::MISSED_POINTS;
 use super::sweep::{Needed, Sweep, is_foreign, needs_of};
-use super::sweep_position::{POSITION_LEVEL, SweepPosition};
+use super::sweep_position::SweepPosition;
 use super::unlisted::Unlisted;
 use crate::objects::Objects;
 use crate::paths::{PROBES, Place, owner_folder, place_of, points_folder};
@@ -132,12 +132,7 @@ impl Sweeper {
             image.tiers.earlier_owners.iter().filter(|earlier| earlier.adopted_ms.is_some()).count();
         let has_all_folders = adoptions + 1 == folders.len();
         let mut walk = Walk::new(store, metadata, (&sweep, &catalog), deleted, Unlisted::of(&now, &folders));
-        let (began, stopped) = if now.metadata_level() >= POSITION_LEVEL {
-            self.list_part(&mut walk, owner, &mut folders, pages).await?
-        } else {
-            walk.sweep_whole(&folders, owner_folder).await?;
-            (None, None)
-        };
+        let (began, stopped) = self.list_part(&mut walk, owner, &mut folders, pages).await?;
         gaps.extend(walk.unlisted.gaps(began.as_deref(), stopped.as_deref()));
         let is_whole = began.is_none() && stopped.is_none();
         Ok(is_whole && !walk.has_logs && sweep.needed.is_empty() && has_all_folders)

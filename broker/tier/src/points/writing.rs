@@ -3,7 +3,7 @@
 //! The writer reads the base from the bucket each time. So it keeps no state, and never builds on a damaged base.
 
 use bytes::Bytes;
-use common::metadata::tier::{PACKED_LEVEL, RemoteRange};
+use common::metadata::tier::RemoteRange;
 use common::metadata::{MetadataImage, snapshot};
 use common::process::concurrent::spawn_blocking;
 
@@ -28,18 +28,12 @@ pub async fn encode(
     summary: Summary,
     groups: Vec<Bytes>,
 ) -> Result<Vec<Bytes>, PointError> {
-    let is_compressed = snapshot.metadata_level() >= PACKED_LEVEL;
-    let wants_base = is_compressed && needs.len() >= FEWEST_SHARED_NEEDS;
+    let wants_base = needs.len() >= FEWEST_SHARED_NEEDS;
     let base = if wants_base { find_base(store, &name, &snapshot).await } else { None };
     let encoding = spawn_blocking(move || {
         let (summary, lists, snapshot) =
             (summary.encode(), Lists::of(&snapshot).encode(), snapshot::write(&snapshot));
         let one_part = |section: Vec<u8>| vec![Bytes::from(section)];
-        if !is_compressed {
-            let [summary, lists, needs, snapshot] =
-                [summary, lists, encode_needs(&needs), snapshot].map(one_part);
-            return assemble(&name, FIRST_VERSION, [summary, lists, needs, snapshot, groups]);
-        }
         let (needs, dictionary) = needs_and_dictionary(needs, base);
         let sections = [
             compress(&summary, &[])?,

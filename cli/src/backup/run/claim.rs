@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use broker::tier::store::{Store, StoreError};
+use broker_tier::store::{Store, StoreError};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use broker::tier::points::format::TieredTopic;
+use broker_tier::points::format::TieredTopic;
 use common::ids::{Offset, TopicIdPartition};
 use common::words::{count, some_of, total};
 

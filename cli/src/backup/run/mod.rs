@@ -39,10 +39,10 @@ use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use broker::tier::owner_object::OwnerObject;
-use broker::tier::paths::owner_key;
-use broker::tier::points::folders::{catalog, owner_object};
-use broker::tier::store::{self, Store};
+use broker_tier::owner_object::OwnerObject;
+use broker_tier::paths::owner_key;
+use broker_tier::points::folders::{catalog, owner_object};
+use broker_tier::store::{self, Store};
 use clap::Args;
 use common::config::Properties;
 use common::config::remote_store::{StoreConfig, StoreKind};

@@ -1,9 +1,9 @@
 //! Decides from what the process starts, and refuses a start that could harm a backup. It only reads.
 
-use broker::tier::points::account::Account;
-use broker::tier::points::folders::owners_of;
-use broker::tier::points::rebuild::choice::NoChoice;
-use broker::tier::points::rebuild::{FindError, FoundPoint, find};
+use broker_tier::points::account::Account;
+use broker_tier::points::folders::owners_of;
+use broker_tier::points::rebuild::choice::NoChoice;
+use broker_tier::points::rebuild::{FindError, FoundPoint, find};
 use common::words::{clock, duration};
 
 use super::believed_time::BelievedTime;
@@ -44,7 +44,7 @@ impl Origin {
             Ok(found) => found,
             // The check names all that is wrong with the store, and not only the first refusal.
             Err(error) if error.needs_operator() => {
-                let checked = Box::pin(broker::tier::store::check(&job.store)).await;
+                let checked = Box::pin(broker_tier::store::check(&job.store)).await;
                 return Err(checked.map_or_else(refused, |()| unusable(&error)));
             }
             Err(error) => return Err(unusable(&error)),

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use broker::tier::points::rebuild::FoundPoint;
+use broker_tier::points::rebuild::FoundPoint;
 use common::ids::{Offset, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use broker::tier::objects::{Objects, Rates};
-use broker::tier::points::rebuild::losses::leave_out_lost;
-use broker::tier::reader::history::{History, Unread};
+use broker_tier::objects::{Objects, Rates};
+use broker_tier::points::rebuild::losses::leave_out_lost;
+use broker_tier::reader::history::{History, Unread};
 use common::ids::{Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::tier::{PartitionTier, RemoteRange};

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::tier::points::held;
-use broker::tier::points::keeping::Keeping;
-use broker::tier::points::needs_of;
-use broker::tier::points::rebuild::{FoundPoint, find, whole_point};
+use broker_tier::points::held;
+use broker_tier::points::keeping::Keeping;
+use broker_tier::points::needs_of;
+use broker_tier::points::rebuild::{FoundPoint, find, whole_point};
 use common::ids::MetadataOffset;
 use common::metadata::MetadataImage;
 use common::metadata::tier::{LossCause, Run, TierProposal};

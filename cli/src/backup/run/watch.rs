@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use broker::tier::points::account::Account;
-use broker::tier::points::format::{PointName, Summary};
-use broker::tier::points::reading::{self, ReadError};
-use broker::tier::points::wipes::is_deleted_at_source;
+use broker_tier::points::account::Account;
+use broker_tier::points::format::{PointName, Summary};
+use broker_tier::points::reading::{self, ReadError};
+use broker_tier::points::wipes::is_deleted_at_source;
 use common::ids::{MetadataOffset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::names::is_valid_topic_name;

@@ -4,8 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::metadata::detachment::DETACHMENT_LEVEL;
-use common::metadata::min_isr::FEWER_REPLICAS_LEVEL;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::Kind;
 use tokio::time::{Instant, sleep};

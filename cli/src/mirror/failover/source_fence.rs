@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
 use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::{Kind, OperationOptions};

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns};
-use kagami_mirror::sides::covered_topics::COVERAGE_LEVEL;
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::cut_detail::NO_CUTS;
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use clap::Args;
 use common::config::mirror::MIRROR_CONFIGS;
 use kagami_mirror::operation::following::EXCLUDE;
-use kagami_mirror::operation::source_change::SOURCE_CHANGE_LEVEL;
 use kagami_mirror::sides::direction::Force;
 use serde_json::json;
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use common::metadata::deleted_here::CARRY_OVER_LEVEL;
 use kagami_mirror::operation::switchover::peer_name;
 use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::StartMirrorOperationRequest;

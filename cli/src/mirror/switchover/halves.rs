@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use common::metadata::operations::CONFIRMED_LEVEL;
 use kagami_mirror::operation::switchover::{Side, listed, peer_name};
 use kagami_mirror::reason::ReasonCode;
 use protocol::messages::TopicName;

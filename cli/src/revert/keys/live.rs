@@ -6,7 +6,7 @@ use std::io::Write;
 use std::ops::Range;
 use std::time::Duration;
 
-use broker::log::AbortedTransaction;
+use broker_log::AbortedTransaction;
 use bytes::{BufMut, Bytes, BytesMut};
 use common::ids::{Offset, ProducerId};
 use common::words::some_of;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::config::mirror::acls::{SOURCE_ALLOWS_EVERYONE, SOURCE_ALLOWS_EVERYONE_LEVEL};
+use common::config::mirror::acls::SOURCE_ALLOWS_EVERYONE;
 use common::config::mirror::users::{is_copied, is_excluded};
 use protocol::mirror::credentials::{ImportOutcome, StoredCredential};
 use serde_json::{Value, json};

@@ -7,10 +7,10 @@ mod preview;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use broker::tier::past_retention;
-use broker::tier::points::rebuild::losses::{Losses, leave_out_lost};
-use broker::tier::points::rebuild::{FoundPoint, defaults, find, whole_point};
-use broker::tier::store::Store;
+use broker_tier::past_retention;
+use broker_tier::points::rebuild::losses::{Losses, leave_out_lost};
+use broker_tier::points::rebuild::{FoundPoint, defaults, find, whole_point};
+use broker_tier::store::Store;
 use clap::Args;
 use common::config::remote_store::StoreConfig;
 use common::config::{ControllerConfig, Properties};

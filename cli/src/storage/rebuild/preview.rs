@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use broker::tier::points::rebuild::FoundPoint;
-use broker::tier::points::rebuild::defaults::has_expired;
-use broker::tier::points::rebuild::losses::{Checked, Losses};
-use broker::tier::points::rebuild::whole_point::WholePoint;
+use broker_tier::points::rebuild::FoundPoint;
+use broker_tier::points::rebuild::defaults::has_expired;
+use broker_tier::points::rebuild::losses::{Checked, Losses};
+use broker_tier::points::rebuild::whole_point::WholePoint;
 use common::config::tiering::{
     BACKUP_COMPACTED, REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE, SYSTEM_ENABLE, TIER_NEW_TOPICS,
 };

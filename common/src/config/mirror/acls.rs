@@ -24,7 +24,6 @@ pub(super) const DELETE_DELAY_KEY: ConfigDef = ConfigDef::new(
 
 /// Kafka hides the value, so `kagami standby connect` finds it out with a new user, and stores it here (ADR 154).
 pub const SOURCE_ALLOWS_EVERYONE: &str = "mirror.acl.source.allows.everyone";
-pub const SOURCE_ALLOWS_EVERYONE_LEVEL: i16 = 6;
 pub(super) const SOURCE_ALLOWS_EVERYONE_KEY: ConfigDef = ConfigDef::new(
     SOURCE_ALLOWS_EVERYONE,
     ValueType::Boolean,
@@ -71,7 +70,6 @@ pub fn source_super_users(values: &BTreeMap<String, String>) -> Option<Vec<Arc<s
 }
 
 pub const CHECK_EXCLUDE: &str = "mirror.acl.check.exclude";
-pub const CHECK_EXCLUDE_LEVEL: i16 = 7;
 pub(super) const CHECK_EXCLUDE_KEY: ConfigDef = ConfigDef::new(
     CHECK_EXCLUDE,
     ValueType::List,

@@ -7,8 +7,6 @@ use crate::metadata::MetadataImage;
 use crate::metadata::record::ConfigResourceType;
 
 pub const RETENTION: &str = "mirror.deleted.topics.retention.ms";
-/// The metadata level that allows [`RETENTION`].
-pub const RETENTION_LEVEL: i16 = 4;
 
 pub(super) const RETENTION_KEY: ConfigDef = ConfigDef::new(
     RETENTION,

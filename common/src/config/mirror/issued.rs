@@ -40,18 +40,6 @@ pub(super) const SCOPE_KEY: ConfigDef =
 pub(super) const TOKEN_URL_KEY: ConfigDef =
     key(TOKEN_URL, ValueType::String, "The http or https URL of the token server.");
 
-/// Whether only the brokers of metadata level 3 can read this value. A secret must be open.
-pub(super) fn needs_issued_logins(key: &str, value: &str) -> bool {
-    match key {
-        "sasl.mechanism" => [OAUTHBEARER, AWS_MSK_IAM, GSSAPI].contains(&value.trim()),
-        "sasl.jaas.config" => {
-            Jaas::parse(value).is_ok_and(|jaas| !jaas.has_password() || jaas.options().count() > 2)
-        }
-        CLIENT_HANDLER | LOGIN_HANDLER | SERVICE_NAME => true,
-        _ => key.starts_with("sasl.oauthbearer."),
-    }
-}
-
 /// `None`: the key takes no URL. Scopes and client ids often look like URLs, and nothing opens them.
 pub(super) fn check_url(key: &str, value: &str) -> Option<Result<(), ConfigError>> {
     match key {

@@ -8,9 +8,6 @@ use crate::metadata::deletions::OwnRetention;
 use crate::metadata::record::ConfigResourceType;
 
 pub const TOPICS: &str = "mirror.own.retention.topics";
-/// The metadata level that allows [`TOPICS`]. From this level on, a cluster also records each DeleteRecords request,
-/// because it cannot know which of its topics have such a copy.
-pub const LEVEL: i16 = 5;
 
 pub(super) const TOPICS_KEY: ConfigDef = ConfigDef::new(
     TOPICS,

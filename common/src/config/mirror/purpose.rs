@@ -8,8 +8,6 @@ use crate::config::definition::{ConfigDef, ValueType};
 pub const PURPOSE: &str = "mirror.purpose";
 pub const BACKUP: &str = "backup";
 pub const STANDBY: &str = "standby";
-/// The metadata level that allows [`PURPOSE`].
-pub const PURPOSE_LEVEL: i16 = 7;
 
 pub(super) const PURPOSE_KEY: ConfigDef = ConfigDef::new(
     PURPOSE,

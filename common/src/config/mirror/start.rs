@@ -13,9 +13,6 @@ pub use crate::metadata::start_points::{EXEMPT_TOPICS, SKIP_OLD_FORMAT, START_OF
 use crate::metadata::start_points::{StartChoice, StartFrom};
 use crate::names::is_valid_topic_name;
 
-/// The metadata level that allows [`EXEMPT_TOPICS`].
-pub const EXEMPT_TOPICS_LEVEL: i16 = 4;
-
 pub(super) const EXEMPT_TOPICS_KEY: ConfigDef = ConfigDef::new(
     EXEMPT_TOPICS,
     ValueType::List,

@@ -111,7 +111,7 @@ impl SyncSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::mirror::{beyond_level_2, validate_mirror_config};
+    use crate::config::mirror::validate_mirror_config;
 
     fn settings(pairs: &[(&str, &str)]) -> SyncSettings {
         SyncSettings::from_values(
@@ -131,11 +131,10 @@ mod tests {
     }
 
     #[test]
-    fn bad_values_are_refused_and_each_key_needs_level_3() {
+    fn bad_values_are_refused() {
         for (key, good, bad) in [(MODE, "off", "on"), (TIMEOUT_MS, "1000", "999"), (TOPICS, "a.*", "(")] {
             assert!(validate_mirror_config(key, good).is_ok(), "{key}");
             assert!(validate_mirror_config(key, bad).is_err(), "{key}");
-            assert!(beyond_level_2(key, good).is_some(), "{key}");
         }
     }
 }

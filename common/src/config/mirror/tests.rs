@@ -15,14 +15,13 @@ fn the_least_is_an_address() {
 }
 
 #[test]
-fn offsets_wait_for_all_topics_but_the_excluded_and_the_key_needs_level_3() {
+fn offsets_wait_for_all_topics_but_the_excluded() {
     let with = |list| {
         MirrorConfig::from_values(&values(&[("bootstrap.servers", "a:1"), (GROUPS_WAIT_EXCLUDE, list)]))
     };
     let groups = with("audit,x{1,2}").unwrap().groups;
     assert_eq!(["audit", "xx", "audit-2"].map(|topic| groups.waits_for(topic)), [false, false, true]);
     assert!(with("").unwrap().groups.waits_for_all_topics() && with("(").is_err());
-    assert!(beyond_level_2(GROUPS_WAIT_EXCLUDE, "audit").is_some());
 }
 
 #[test]

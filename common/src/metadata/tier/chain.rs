@@ -11,11 +11,6 @@ use crate::metadata::image::MetadataImage;
 
 use super::{Mark, OpenRun, PartitionTier, RemoteRange, Run, Tiers};
 
-/// The first level of `kagami.metadata.version` that has chains.
-pub const CHAIN_LEVEL: i16 = 5;
-/// From this level on, chains count their records, and restore points notice wipes (ADR 152).
-pub const WIPES_LEVEL: i16 = 6;
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecordCounts {
     /// In the chain or the upload.
@@ -64,7 +59,7 @@ pub struct Chain {
     pub later_objects: u32,
     /// The log was truncated below the chain's end. The chain stays the backup until a new one is complete.
     pub cut_to: Option<Offset>,
-    /// `None`: the chain began below `WIPES_LEVEL`.
+    /// `None`: the chain began below metadata level 6.
     pub counts: Option<RecordCounts>,
 }
 

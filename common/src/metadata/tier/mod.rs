@@ -27,16 +27,12 @@ use super::delta::MetadataDelta;
 use super::image::{MetadataImage, TopicImage};
 use super::record::{CutKind, MetadataRecord};
 
-pub use chain::{CHAIN_LEVEL, Chain, ChainBase, ChainCommit, ChainState, RecordCounts, WIPES_LEVEL};
+pub use chain::{Chain, ChainBase, ChainCommit, ChainState, RecordCounts};
 pub use held::{HELD_LEVEL, HeldTopic, HeldTopics, LossCause};
 pub use owners::{EarlierOwner, MOST_POINTS, Owner, QUIET_BEFORE_ADOPTION_MS, RemoteStore, RestorePoint};
-pub use packed::PACKED_LEVEL;
 pub use partition::{Mark, OpenRun, PartitionTier, RemoteRange, Run};
 pub use proposal::{Adoption, ChainChange, MendCommit, NewPoint, TierChange, TierProposal};
-pub use restore::{RESTORED_LEVEL, RestoredEnd, RestoredPartition, TopicRestore};
-
-/// The first level of `kagami.metadata.version` that has tiered logs.
-pub const TIER_LEVEL: i16 = 4;
+pub use restore::{RestoredEnd, RestoredPartition, TopicRestore};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tiers {

@@ -4,11 +4,9 @@
 
 use crate::ids::*;
 use crate::metadata::fields::{Field, FieldError, Reader, Writer};
+use crate::metadata::floor::PACKED_LEVEL;
 
 use super::{Owner, RemoteRange, Run};
-
-/// The first level of `kagami.metadata.version` that has packed ranges, the record `RunOpened` and compressed points.
-pub const PACKED_LEVEL: i16 = 5;
 
 #[derive(Default)]
 pub(super) struct Packed(pub Vec<RemoteRange>);

@@ -3,10 +3,11 @@
 use crate::ids::*;
 use crate::metadata::features::METADATA_LEVEL;
 use crate::metadata::fields::{Field, FieldError, Reader, Writer, fields};
+use crate::metadata::floor::PACKED_LEVEL;
 use crate::metadata::record::CutKind;
 
 use super::Owner;
-use super::packed::{PACKED_LEVEL, Packed};
+use super::packed::Packed;
 
 /// A folder of objects that one leader has written under one leader epoch. A clone can draw the same number, but not
 /// under the same term.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::ids::*;
+use crate::metadata::features::FLOOR_LEVEL;
 use crate::metadata::fields::{Field, FieldError, Reader, Writer, fields};
 use crate::metadata::image::MetadataImage;
 
@@ -230,13 +231,10 @@ variants!(ChainChange {
     4 GiveUp {},
 });
 
-/// A cluster can be upgraded straight from this level, so its controllers must understand each proposal.
-const PROPOSAL_LEVEL: i16 = 5;
-
 impl TierProposal {
-    /// An older controller reads the result, unless a newer field is set.
+    /// A controller of the last release reads the result, unless a newer field is set.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = Writer::new(PROPOSAL_LEVEL);
+        let mut out = Writer::new(FLOOR_LEVEL);
         self.put(&mut out);
         out.into_bytes()
     }

@@ -10,9 +10,6 @@ use crate::security::acl::Acl;
 
 use super::{Chain, Mark, PartitionTier};
 
-/// The first level of `kagami.metadata.version` that remembers which topics were restored (ADR 118).
-pub const RESTORED_LEVEL: i16 = 5;
-
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicRestore {
     /// A listed point that keeps the sweep from the ranges: the restored one, or its anchor (ADR 117).

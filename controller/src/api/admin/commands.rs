@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use common::ids::TopicId;
 use common::metadata::commands::{Effect, MirrorCommand};
-use common::metadata::failover_reports::FAILOVER_REPORTS_LEVEL;
 use common::metadata::mirror_mode::Overdue;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::process::clock::{Clock, SystemClock};
@@ -209,7 +208,6 @@ fn answer(
         return Err(WriteError::NotController);
     }
     let image = context.image();
-    history::require_level(&image, "the history")?;
     if request.number_only {
         let newest_number = image.commands.newest_number();
         return Ok(DescribeMirrorHistoryResponse { newest_number, ..Default::default() });
@@ -222,9 +220,8 @@ fn answer(
         let why = "no mirror has this name, and no entry of the history has it";
         return Err(ControlError::new(ErrorCode::UnknownMirror, why).into());
     }
-    let keeps_reports = image.metadata_level() >= FAILOVER_REPORTS_LEVEL;
     let now_ms = SystemClock::new().now_ms();
-    Ok(DescribeMirrorHistoryResponse { entries, keeps_reports, now_ms, ..Default::default() })
+    Ok(DescribeMirrorHistoryResponse { entries, keeps_reports: true, now_ms, ..Default::default() })
 }
 
 fn entry(call: &Call, image: &MetadataImage, command: &MirrorCommand, with_report: bool) -> HistoryEntry {

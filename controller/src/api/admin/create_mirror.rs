@@ -31,8 +31,8 @@ pub async fn handle(call: &Call, context: &ApiContext, request: CreateMirrorRequ
             let mut created = create_mirror(op.image, op.settings, &mirror, op.random)?;
             let name = mirror.name.unwrap_or_default();
             config_checks::check(op.image, &name, &created.records, &may)?;
-            created.records.extend(pause_and_drill::of_reverse_mirror(op.image, &name).filter(|_| way_back));
-            created.records.extend(history::done(op.image, &asker, op.wall_ms, &name, "create", detail));
+            created.records.extend(way_back.then(|| pause_and_drill::of_reverse_mirror(&name)));
+            created.records.push(history::done(op.image, &asker, op.wall_ms, &name, "create", detail));
             Ok(created)
         })
         .await;

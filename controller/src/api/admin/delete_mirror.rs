@@ -17,7 +17,7 @@ pub async fn handle(call: &Call, context: &ApiContext, request: DeleteMirrorRequ
         .write("DeleteMirror", move |op| {
             let mut deleted = delete_mirror(op.image, &mirror)?;
             require_unopposed(op.image, &asker, Change::Delete(&mirror))?;
-            deleted.records.extend(history::done(op.image, &asker, op.wall_ms, &mirror, "delete", ""));
+            deleted.records.push(history::done(op.image, &asker, op.wall_ms, &mirror, "delete", ""));
             Ok(deleted)
         })
         .await;

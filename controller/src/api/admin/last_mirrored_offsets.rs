@@ -3,7 +3,6 @@
 
 use common::config::mirror::own_retention;
 use common::ids::TopicId;
-use common::metadata::deletions::DELETIONS_LEVEL;
 use common::service::Call;
 use common::service::gate::Denied;
 use common::service::repeats::MOST_PARTITIONS;
@@ -36,8 +35,6 @@ pub async fn handle(
         return response;
     }
     let image = context.image();
-    let records_deletions = image.metadata_level() >= DELETIONS_LEVEL;
-    let records_all_deletions = image.metadata_level() >= own_retention::LEVEL;
     let asker = match request.cluster_id {
         Some(id) => Asker::Cluster(id.to_string()),
         None => Asker::MirrorName(request.mirror_name.to_string()),
@@ -69,8 +66,8 @@ pub async fn handle(
                     let answer = withheld(&image, &asker, &question)
                         .unwrap_or_else(|| last_mirrored_offset(&image, &asker, &question));
                     OffsetResponsePartition {
-                        records_deletions,
-                        records_all_deletions,
+                        records_deletions: true,
+                        records_all_deletions: true,
                         ..partition_answer(asked.partition_index, answer)
                     }
                 })

@@ -7,27 +7,22 @@
 use std::collections::BTreeSet;
 
 use common::config::mirror::acls::{
-    CHECK_EXCLUDE, CHECK_EXCLUDE_LEVEL, SOURCE_ALLOWS_EVERYONE, SOURCE_ALLOWS_EVERYONE_LEVEL,
-    SOURCE_SUPER_USERS, SOURCE_SUPER_USERS_LEVEL,
+    CHECK_EXCLUDE, SOURCE_ALLOWS_EVERYONE, SOURCE_SUPER_USERS, SOURCE_SUPER_USERS_LEVEL,
 };
-use common::config::mirror::purpose::{PURPOSE, PURPOSE_LEVEL};
+use common::config::mirror::purpose::PURPOSE;
 use common::config::mirror::settings::EXCLUDE as EXCLUDED_SETTINGS;
-use common::config::mirror::start::{EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL};
+use common::config::mirror::start::EXEMPT_TOPICS;
 use common::config::mirror::synchronous::{self, AUTOMATIC_FAILOVER, SyncSettings};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
-use common::config::mirror::{KEYS_OF_LEVEL_4, beyond_level_2, own_retention, redirecting_key};
+use common::config::mirror::{own_retention, redirecting_key};
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::record::ConfigResourceType;
-use common::metadata::setting_gaps::SETTINGS_LEVEL;
-use common::metadata::witness::WITNESS_LEVEL;
-use common::metadata::writer_epochs::WRITER_EPOCHS_LEVEL;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
 
 use super::access::acls::change_of;
 use super::access::{credentials, quotas};
-use super::history::require_level;
 use super::lookup::copied_or_pending;
 use super::permissions::{May, literal_start, may_add_all, may_read, names_in_acls};
 use super::synchronous::refusals::require_able_to_confirm;
@@ -51,30 +46,9 @@ pub fn check(
             None => after.remove(key),
         };
     }
-    // An older broker cannot use a mirror that has a key which the broker does not know.
-    if image.metadata_level() < WRITER_EPOCHS_LEVEL
-        && let Some((key, what)) =
-            after.iter().find_map(|(key, value)| Some((key, beyond_level_2(key, value)?)))
-    {
-        return refuse(
-            ErrorCode::UnsupportedVersion,
-            format!("{key}: {what} needs `kagami quorum upgrade` first"),
-        );
-    }
-    let mut levels = KEYS_OF_LEVEL_4.iter().map(|key| (*key, 4)).chain([
-        (SOURCE_ALLOWS_EVERYONE, SOURCE_ALLOWS_EVERYONE_LEVEL),
-        (EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL),
-        (own_retention::TOPICS, own_retention::LEVEL),
-        (AUTOMATIC_FAILOVER, WITNESS_LEVEL),
-        (EXCLUDED_SETTINGS, SETTINGS_LEVEL),
-        (PURPOSE, PURPOSE_LEVEL),
-        (CHECK_EXCLUDE, CHECK_EXCLUDE_LEVEL),
-        (SOURCE_SUPER_USERS, SOURCE_SUPER_USERS_LEVEL),
-    ]);
-    if let Some((key, _)) =
-        levels.find(|(key, level)| image.metadata_level() < *level && after.contains_key(*key))
-    {
-        let why = format!("{key}: this key needs `kagami quorum upgrade` first");
+    // A broker of the last release cannot use a mirror that has a key which the broker does not know.
+    if image.metadata_level() < SOURCE_SUPER_USERS_LEVEL && after.contains_key(SOURCE_SUPER_USERS) {
+        let why = format!("{SOURCE_SUPER_USERS}: this key needs `kagami quorum upgrade` first");
         return refuse(ErrorCode::UnsupportedVersion, why);
     }
     require_able_to_confirm(image, mirror, &before, &after)?;
@@ -93,9 +67,6 @@ pub fn check(
         may,
     )?;
     let Some(key) = redirects.or(changes.then_some(INCLUDE)) else { return Ok(false) };
-    if changes {
-        require_level(image, INCLUDE)?;
-    }
     if !may(Operation::Alter, Resource::Mirror(mirror)) {
         return refuse(ErrorCode::MirrorAuthorizationFailed, format!("{key} needs ALTER on the mirror"));
     }

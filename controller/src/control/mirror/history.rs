@@ -6,8 +6,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use common::config::mirror::topics::{has_active_patterns, stopped_patterns};
 use common::ids::TopicId;
 use common::metadata::commands::{CommandResult, Effect, MirrorCommand};
-use common::metadata::failover_reports::FAILOVER_REPORTS_LEVEL;
-use common::metadata::mirror_mode::OPERATIONS_LEVEL;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
@@ -33,17 +31,6 @@ pub struct Asker {
     pub note: CommandNote,
 }
 
-pub fn require_level(image: &MetadataImage, what: &str) -> Result<(), ControlError> {
-    if image.metadata_level() >= OPERATIONS_LEVEL {
-        return Ok(());
-    }
-    let why = format!(
-        "{what} needs metadata level {OPERATIONS_LEVEL}. When all nodes run the new version, run \
-         `kagami quorum upgrade`"
-    );
-    refuse(ErrorCode::UnsupportedVersion, why)
-}
-
 fn beginning(text: &str, most_bytes: usize) -> &str {
     (0..=most_bytes.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default()
 }
@@ -53,15 +40,8 @@ fn line(text: &str) -> String {
     beginning(text, LINE_BYTES).replace(char::is_control, " ")
 }
 
-/// `None`: nodes of the version before could not read the entry.
-fn entry(
-    image: &MetadataImage,
-    asker: &Asker,
-    at_ms: i64,
-    mirror: &str,
-    verb: &str,
-) -> Option<MirrorCommand> {
-    (image.metadata_level() >= OPERATIONS_LEVEL).then(|| MirrorCommand {
+fn entry(image: &MetadataImage, asker: &Asker, at_ms: i64, mirror: &str, verb: &str) -> MirrorCommand {
+    MirrorCommand {
         number: image.commands.next_number(),
         id: asker.note.id,
         at_ms,
@@ -71,7 +51,7 @@ fn entry(
         mirror: line(mirror),
         verb: verb.to_owned(),
         ..MirrorCommand::default()
-    })
+    }
 }
 
 /// The entry of a change that is complete when it is committed.
@@ -82,14 +62,14 @@ pub fn done(
     mirror: &str,
     verb: &str,
     detail: impl AsRef<str>,
-) -> Option<MetadataRecord> {
-    let entry = entry(image, asker, at_ms, mirror, verb)?;
+) -> MetadataRecord {
+    let entry = entry(image, asker, at_ms, mirror, verb);
     let command = MirrorCommand { detail: line(detail.as_ref()), result: CommandResult::Done, ..entry };
-    Some(MetadataRecord::MirrorCommand { command })
+    MetadataRecord::MirrorCommand { command }
 }
 
 /// The entry of copies that the mirror has deleted, because the source had deleted their topics.
-pub fn of_expiry(image: &MetadataImage, at_ms: i64, mirror: &str, topics: &[&str]) -> Option<MetadataRecord> {
+pub fn of_expiry(image: &MetadataImage, at_ms: i64, mirror: &str, topics: &[&str]) -> MetadataRecord {
     let timer = Asker { principal: TIMER.to_owned(), ..Asker::default() };
     let command = MirrorCommand {
         detail: format!(
@@ -98,9 +78,9 @@ pub fn of_expiry(image: &MetadataImage, at_ms: i64, mirror: &str, topics: &[&str
         ),
         topics: topics.iter().take(NAMED_TOPICS).map(|name| line(name)).collect(),
         result: CommandResult::Done,
-        ..entry(image, &timer, at_ms, mirror, "expire")?
+        ..entry(image, &timer, at_ms, mirror, "expire")
     };
-    Some(MetadataRecord::MirrorCommand { command })
+    MetadataRecord::MirrorCommand { command }
 }
 
 /// One entry for each mirror whose topics have lost most of their records. Topics without a mirror share an entry.
@@ -110,14 +90,14 @@ pub fn of_wipes(image: &MetadataImage, at_ms: i64, wiped: &[TopicId]) -> Vec<Met
         by_mirror.entry(topic.mirror.as_ref().map_or("", |of| &*of.mirror)).or_default().insert(&topic.name);
     }
     let backup = Asker { principal: "(backup)".to_owned(), ..Asker::default() };
-    let mut records = Vec::from_iter(by_mirror.into_iter().filter_map(|(mirror, topics)| {
+    let mut records = Vec::from_iter(by_mirror.into_iter().map(|(mirror, topics)| {
         let command = MirrorCommand {
             detail: format!("most records of {} are gone", common::words::count(topics.len(), "topic")),
             topics: topics.into_iter().take(NAMED_TOPICS).map(line).collect(),
             result: CommandResult::Done,
-            ..entry(image, &backup, at_ms, mirror, "wipe")?
+            ..entry(image, &backup, at_ms, mirror, "wipe")
         };
-        Some(MetadataRecord::MirrorCommand { command })
+        MetadataRecord::MirrorCommand { command }
     }));
     renumber(image, &mut records);
     records
@@ -132,10 +112,10 @@ pub fn of_pause(
     verb: &str,
     detail: String,
     effect: Effect,
-) -> Option<MetadataRecord> {
-    let entry = entry(image, asker, at_ms, mirror, verb)?;
+) -> MetadataRecord {
+    let entry = entry(image, asker, at_ms, mirror, verb);
     let command = MirrorCommand { detail, effect, result: CommandResult::Done, ..entry };
-    Some(MetadataRecord::MirrorCommand { command })
+    MetadataRecord::MirrorCommand { command }
 }
 
 /// The entry of a command that had nothing to do. It releases nothing, so the direction of a failback stays.
@@ -146,7 +126,7 @@ pub fn confirmed(
     mirror: &str,
     verb: &str,
     topics: &[&str],
-) -> Option<MetadataRecord> {
+) -> MetadataRecord {
     let command = MirrorCommand {
         detail: CHANGED_NOTHING.to_owned(),
         topics: topics.iter().take(NAMED_TOPICS).map(|name| line(name)).collect(),
@@ -155,9 +135,9 @@ pub fn confirmed(
         released: Some(Vec::new()),
         copied: copied_by(image, verb, topics),
         effect: Effect::Confirms,
-        ..entry(image, asker, at_ms, mirror, verb)?
+        ..entry(image, asker, at_ms, mirror, verb)
     };
-    Some(MetadataRecord::MirrorCommand { command })
+    MetadataRecord::MirrorCommand { command }
 }
 
 /// Makes the entries of a failover tell that their principal has given this consent.
@@ -195,7 +175,7 @@ pub fn of_fence(
     request: &AlterFenceRequest,
     verb: &str,
     released: Option<Vec<TopicId>>,
-) -> Option<MetadataRecord> {
+) -> MetadataRecord {
     let topics = released.iter().flatten().filter_map(|id| image.topic_by_id(*id));
     let topics = topics.take(NAMED_TOPICS).map(|topic| line(&topic.name)).collect();
     let command = MirrorCommand {
@@ -204,9 +184,9 @@ pub fn of_fence(
         topics,
         released,
         peer_cluster_id: line(request.peer_cluster_id.as_str()),
-        ..entry(image, asker, at_ms, request.mirror_name.as_str(), verb)?
+        ..entry(image, asker, at_ms, request.mirror_name.as_str(), verb)
     };
-    Some(MetadataRecord::MirrorCommand { command })
+    MetadataRecord::MirrorCommand { command }
 }
 
 /// A change of topics, which the brokers still have to carry out.
@@ -220,12 +200,7 @@ pub struct Accepted<'a> {
     pub remark: &'a str,
 }
 
-pub fn accepted(
-    image: &MetadataImage,
-    asker: &Asker,
-    at_ms: i64,
-    change: &Accepted<'_>,
-) -> Option<MetadataRecord> {
+pub fn accepted(image: &MetadataImage, asker: &Asker, at_ms: i64, change: &Accepted<'_>) -> MetadataRecord {
     let count = change.topics.len();
     let ends_a_copy =
         || !change.released.is_empty() || change.topics.iter().any(|name| image.topic(name).is_none());
@@ -239,12 +214,10 @@ pub fn accepted(
             Vec::new()
         },
         effect: change.effect,
-        awaits_report: image.metadata_level() >= FAILOVER_REPORTS_LEVEL
-            && matches!(change.verb, "failover" | "remove")
-            && ends_a_copy(),
-        ..entry(image, asker, at_ms, change.mirror, change.verb)?
+        awaits_report: matches!(change.verb, "failover" | "remove") && ends_a_copy(),
+        ..entry(image, asker, at_ms, change.mirror, change.verb)
     };
-    Some(MetadataRecord::MirrorCommand { command })
+    MetadataRecord::MirrorCommand { command }
 }
 
 /// The list lacks the topics that the command creates, because the image has no ids for them yet.
@@ -308,7 +281,7 @@ pub fn note_alterations(image: &MetadataImage, asker: &Asker, at_ms: i64, record
         }
     }
     for (mirror, keys) in keys {
-        records.extend(done(image, asker, at_ms, &mirror, "alter", keys.join(", ")));
+        records.push(done(image, asker, at_ms, &mirror, "alter", keys.join(", ")));
     }
     renumber(image, records);
 }

@@ -118,7 +118,7 @@ const CREATE_STATE_TOPIC: Hook = Hook {
 
 const PUBLISH_COMPACTED_BACKUP: Hook = Hook {
     cause: "the controller's file says so",
-    is_due: chain::has_level,
+    is_due: |_| true,
     settle: |deciding| chain::publish_key(deciding.image, deciding.settings),
 };
 

@@ -52,7 +52,7 @@ fn pause_mirrors(image: &MetadataImage, wall_ms: i64) -> Vec<MetadataRecord> {
             mode.dropped_sync_mode = mode_of(image, name);
         }
         records.push(MetadataRecord::MirrorMode { name: name.clone(), mode });
-        records.extend(history::done(
+        records.push(history::done(
             image,
             &asker,
             wall_ms,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE};
-use common::metadata::detachment::{DETACHMENT_LEVEL, Detachment, SEPARATE};
+use common::metadata::detachment::{Detachment, SEPARATE};
 use common::metadata::fences::FenceStage;
 use common::metadata::image::MirrorImage;
 use common::metadata::mirror_mode::MirrorMode;
@@ -30,27 +30,24 @@ pub fn follow(image: &MetadataImage, wall_ms: i64, batch: &[MetadataRecord]) -> 
     let detail = format!("detaches the mirror in this clone of cluster {original}");
     let mut records = forget_requests(image);
     for name in image.mirrors.keys() {
-        records.extend(history::done(image, &asker, wall_ms, name, SEPARATE, &detail));
+        records.push(history::done(image, &asker, wall_ms, name, SEPARATE, &detail));
         records.extend(borrowed_configs::forget(image, name));
     }
     history::renumber(image, &mut records);
     records.extend(cancel_switchovers(image, wall_ms));
-    records.extend(image.mirrors.values().filter_map(|mirror| mark(image, mirror)));
+    records.extend(image.mirrors.values().filter_map(|mirror| mark(mirror)));
     records
 }
 
-/// The history forgets its oldest entries, so each mirror gets its own mark as soon as the metadata level allows it.
+/// The history forgets its oldest entries, so a clone from below metadata level 5 gets a mark in each mirror.
 pub fn mark_after_upgrade(image: &MetadataImage) -> Vec<MetadataRecord> {
     let unmarked = image.mirrors.values().filter(|mirror| mirror.mode.detachment.is_none());
-    unmarked
-        .filter(|mirror| image.is_detached(&mirror.name))
-        .filter_map(|mirror| mark(image, mirror))
-        .collect()
+    unmarked.filter(|mirror| image.is_detached(&mirror.name)).filter_map(|mirror| mark(mirror)).collect()
 }
 
-fn mark(image: &MetadataImage, mirror: &MirrorImage) -> Option<MetadataRecord> {
+fn mark(mirror: &MirrorImage) -> Option<MetadataRecord> {
     let mode = MirrorMode { detachment: Some(Detachment::Clone), ..mirror.mode.clone() };
-    changed(mirror, mode).filter(|_| image.metadata_level() >= DETACHMENT_LEVEL)
+    changed(mirror, mode)
 }
 
 /// Drops the fence orders, synchronous modes, pushes and tickets, and tells no other cluster.

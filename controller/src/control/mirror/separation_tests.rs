@@ -1,5 +1,6 @@
 use common::metadata::borrowed::{BorrowedKey, Purpose};
 use common::metadata::commands::KEPT_COMMANDS;
+use common::metadata::features::FLOOR_LEVEL;
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::operations::Kind;
 use common::metadata::pushes::{PushStage, TopicPush};
@@ -113,12 +114,12 @@ fn an_upgraded_clone_stays_detached_when_its_history_has_moved_on() {
     let mut image = standby(2);
     set_id(&mut image, "clone");
     assert_eq!(mark_after_upgrade(&image), []);
-    set_level(&mut image, DETACHMENT_LEVEL);
+    set_level(&mut image, FLOOR_LEVEL);
     let marks = mark_after_upgrade(&image);
     commit(&mut image, marks);
     for _ in 0..KEPT_COMMANDS {
         let entry = history::done(&image, &Asker::default(), 5, "m", "alter", "");
-        commit(&mut image, Vec::from_iter(entry));
+        commit(&mut image, vec![entry]);
     }
     assert!(image.commands.iter().all(|entry| entry.verb != SEPARATE));
     assert!(snapshot::read(&snapshot::write(&image)).unwrap().is_detached("m"));

@@ -18,8 +18,9 @@ use std::sync::Arc;
 
 use common::ids::*;
 use common::metadata::access::AccessGaps;
+use common::metadata::features::FLOOR_LEVEL;
 use common::metadata::features::METADATA_FEATURE;
-use common::metadata::rebuilt::{PendingGroups, REBUILT_LEVEL, Rebuilt};
+use common::metadata::rebuilt::{PendingGroups, Rebuilt};
 use common::metadata::record::ConfigResourceType;
 use common::metadata::scram::ScramUsers;
 use common::metadata::tier::{MOST_POINTS, RemoteStore, RestorePoint, RestoredEnd};
@@ -119,7 +120,7 @@ pub fn first_image(
         // Its replay migrates the metadata, as in an upgrade.
         MetadataRecord::FeatureLevel {
             name: METADATA_FEATURE.to_owned(),
-            level: image.metadata_level().max(REBUILT_LEVEL),
+            level: image.metadata_level().max(FLOOR_LEVEL),
         },
         MetadataRecord::RemoteStore { store: RemoteStore { url, is_owner_written: false } },
         // A snapshot does not list its own point.

@@ -116,7 +116,7 @@ fn a_point_of_level_4_is_migrated_as_by_an_upgrade() {
     // Only the oldest entry of the history tells that this is a clone, and the rebuild's pause pushes it out.
     for verb in [SEPARATE].into_iter().chain(std::iter::repeat_n("alter", KEPT_COMMANDS - 1)) {
         let entry = history::done(&snapshot, &Asker::default(), 5, "m", verb, "");
-        replay(&mut snapshot, Vec::from_iter(entry));
+        replay(&mut snapshot, vec![entry]);
     }
     assert!(snapshot.is_detached("m"));
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use common::config::tiering::BACKUP_COMPACTED;
 use common::ids::*;
 use common::metadata::record::PartitionChange;
-use common::metadata::tier::{CHAIN_LEVEL, Chain, ChainChange, ChainState, OpenRun};
+use common::metadata::tier::{Chain, ChainChange, ChainState, OpenRun};
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
@@ -14,13 +14,9 @@ use super::{Decided, outdated};
 use crate::control::result::{ControlError, refuse};
 use crate::control::settings::ControlSettings;
 
-pub fn has_level(image: &MetadataImage) -> bool {
-    image.metadata_level() >= CHAIN_LEVEL
-}
-
 /// Brokers do not see the controller's file.
 pub fn publish_key(image: &MetadataImage, settings: &ControlSettings) -> Vec<MetadataRecord> {
-    let is_enabled = settings.backs_up_compacted && has_level(image);
+    let is_enabled = settings.backs_up_compacted;
     let differs = is_enabled != image.tiers.backs_up_compacted;
     Vec::from_iter(differs.then_some(MetadataRecord::CompactedBackup { is_enabled }))
 }
@@ -78,17 +74,7 @@ pub(super) fn change(
 }
 
 /// For a partition that a restore creates.
-pub(super) fn restored(
-    image: &MetadataImage,
-    id: TopicIdPartition,
-    chain: &Chain,
-) -> Result<MetadataRecord, ControlError> {
-    if !has_level(image) {
-        let why = format!(
-            "the restore of a compacted topic needs metadata level {CHAIN_LEVEL}. Run `kagami quorum upgrade`"
-        );
-        return refuse(ErrorCode::UnsupportedVersion, why);
-    }
+pub(super) fn restored(id: TopicIdPartition, chain: &Chain) -> Result<MetadataRecord, ControlError> {
     if !chain.is_consistent() {
         return refuse(
             ErrorCode::InvalidRequest,

@@ -10,13 +10,11 @@ use common::config::{TopicConfig, TopicConfigSources};
 use common::ids::TopicIdPartition;
 use common::metadata::image::{ConfigMap, TopicImage};
 use common::metadata::record::{ConfigResource, ConfigResourceType};
-use common::metadata::tier::TIER_LEVEL;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use protocol::error_code::ErrorCode;
 
-use super::needs_level;
 use crate::control::result::{ControlError, refuse};
 use crate::control::settings::ControlSettings;
 use crate::control::topic::topic_config;
@@ -44,18 +42,6 @@ fn is_true(configs: &ConfigMap, key: &str) -> bool {
     configs.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-/// A config that programs without tiered logs refuse.
-fn key_of_the_tier(configs: &ConfigMap) -> Option<&'static str> {
-    let set = [REMOTE_STORAGE_ENABLE, REMOTE_COPY_DISABLE].into_iter().find(|key| is_true(configs, key));
-    set.or(configs.contains_key(UPLOAD_DEADLINE).then_some(UPLOAD_DEADLINE))
-}
-
-/// Whether a topic's configs keep the cluster from going below the level of tiered logs.
-pub fn any_needs_level(image: &MetadataImage) -> bool {
-    let mut topics = image.configs.iter().filter(|(of, _)| of.resource_type == ConfigResourceType::Topic);
-    topics.any(|(_, configs)| key_of_the_tier(configs).is_some())
-}
-
 fn partitions_of(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> {
     (0..topic.partitions.len() as i32).map(|partition| TopicIdPartition::new(topic.id, partition))
 }
@@ -73,9 +59,6 @@ pub fn check_change(
     current: &ConfigMap,
     next: &ConfigMap,
 ) -> Result<(), ControlError> {
-    if let Some(key) = key_of_the_tier(next).filter(|_| image.metadata_level() < TIER_LEVEL) {
-        return refuse(ErrorCode::InvalidConfig, needs_level(key, image));
-    }
     let is_tiered = is_true(next, REMOTE_STORAGE_ENABLE);
     let begins = is_tiered && !is_true(current, REMOTE_STORAGE_ENABLE);
     if begins && is_internal(name) {
@@ -129,7 +112,6 @@ pub fn complete(image: &MetadataImage, settings: &ControlSettings, name: &str, c
             .config(ConfigResourceType::Topic, name)
             .is_some_and(|own| own.contains_key(REMOTE_STORAGE_ENABLE));
     let may_be_tiered = settings.tier_new_topics
-        && image.metadata_level() >= TIER_LEVEL
         && !is_internal(name)
         && !is_kept
         && !resolve(image, settings, Some(configs)).compact;
@@ -144,7 +126,7 @@ pub fn after_policy_change(
     settings: &ControlSettings,
     records: &[MetadataRecord],
 ) -> Vec<MetadataRecord> {
-    if !settings.remote_storage_system_enable || image.metadata_level() < TIER_LEVEL {
+    if !settings.remote_storage_system_enable {
         return Vec::new();
     }
     let is_policy = |resource: &ConfigResource, key: &str| match resource.resource_type {

@@ -19,7 +19,7 @@ pub mod partition;
 pub mod points;
 pub mod restore;
 
-use common::metadata::tier::{TIER_LEVEL, TierProposal};
+use common::metadata::tier::TierProposal;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
@@ -44,9 +44,6 @@ pub fn propose(
     check_broker_epoch(image, sender)?;
     if image.brokers.get(&sender.broker_id).is_some_and(|broker| broker.fenced) {
         return refuse(ErrorCode::StaleBrokerEpoch, format!("broker {} is fenced", sender.broker_id));
-    }
-    if image.metadata_level() < TIER_LEVEL {
-        return refuse(ErrorCode::UnsupportedVersion, needs_level("tiered storage", image));
     }
     let (mut draft, mut records) = (image.clone(), Vec::new());
     let decide = |proposal: &TierProposal| -> Result<(), ControlError> {
@@ -88,14 +85,6 @@ fn replay(draft: &mut MetadataImage, records: Vec<MetadataRecord>) -> Decided {
     applied.map_err(|error| ControlError::new(ErrorCode::UnknownServerError, error.to_string()))?;
     draft.offset = offset;
     Ok(batch.records)
-}
-
-fn needs_level(what: &str, image: &MetadataImage) -> String {
-    format!(
-        "{what} needs level {TIER_LEVEL} of kagami.metadata.version, and the cluster is at level {}. Upgrade all \
-         nodes, and then raise the level",
-        image.metadata_level()
-    )
 }
 
 /// The sender has decided on older metadata. It waits for the answer's offset, and decides again.

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::image::TopicImage;
 use common::metadata::record::{CutKind, LeaderRecoveryState, PartitionChange};
-use common::metadata::tier::{
-    Mark, MendCommit, OpenRun, PACKED_LEVEL, PartitionTier, RemoteRange, Run, TierChange,
-};
+use common::metadata::tier::{Mark, MendCommit, OpenRun, PartitionTier, RemoteRange, Run, TierChange};
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
@@ -174,7 +172,7 @@ impl Led<'_> {
         tier.move_start(log_start);
         self.check_first_upload(&tier)?;
         let open = self.new_run()?;
-        if known.is_none() || self.image.metadata_level() < PACKED_LEVEL {
+        if known.is_none() {
             return self.set(PartitionTier { open_run: Some(open), ..tier });
         }
         let TopicIdPartition { topic_id, partition } = self.id;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::ids::*;
-use common::metadata::tier::{RESTORED_LEVEL, RestoredEnd, RestoredPartition, TopicRestore};
+use common::metadata::tier::{RestoredEnd, RestoredPartition, TopicRestore};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Acl, Pattern, Resource};
 use protocol::error_code::ErrorCode;
@@ -73,7 +73,7 @@ pub fn restore_topic(
         let offset = restored.saved().map_or(Offset::ZERO, |tier| tier.remote_end);
         ends.push(RestoredEnd { offset, leader_epoch: registration.leader_epoch });
         if let Some(saved) = &restored.chain {
-            tiers.push(chain::restored(image, TopicIdPartition::new(*topic_id, index), saved)?);
+            tiers.push(chain::restored(TopicIdPartition::new(*topic_id, index), saved)?);
             continue;
         }
         let Some(mut tier) = restored.tier.clone() else { continue };
@@ -90,9 +90,7 @@ pub fn restore_topic(
     }
     records.extend(config_records(restore));
     records.extend(tiers);
-    if image.metadata_level() >= RESTORED_LEVEL {
-        records.push(MetadataRecord::RestoredTopic { topic_id: *topic_id, ends: ends.into() });
-    }
+    records.push(MetadataRecord::RestoredTopic { topic_id: *topic_id, ends: ends.into() });
     // The ACLs come first, so that no part of a broker sees the topic without them.
     Ok([acl_records(image, settings, restore)?, records].concat())
 }

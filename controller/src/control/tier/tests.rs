@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use common::ids::*;
+use common::metadata::features::FLOOR_LEVEL;
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::record::{ConfigResourceType, CutKind, LeaderRecoveryState, PartitionChange};
 use common::metadata::snapshot;
@@ -46,19 +47,19 @@ struct Site {
 
 impl Site {
     /// Has the untiered topic `t` with two partitions.
-    fn at_level(level: i16) -> Site {
+    fn new() -> Site {
         let settings = ControlSettings { remote_storage_system_enable: true, ..testing::settings() };
         let mut site = Site { image: with_brokers(&[1]), settings, random: Numbers::default(), wall_ms: 0 };
         site.apply(vec![
             MetadataRecord::Cluster { cluster_id: "here".into() },
-            MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level },
+            MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: FLOOR_LEVEL },
         ]);
         add_topic(&mut site.image, "t", topic_id(7), vec![registration(&[1], &[1], Some(1)); 2]);
         site
     }
 
     fn tiered() -> Site {
-        let mut site = Site::at_level(TIER_LEVEL);
+        let mut site = Site::new();
         site.set("t", ENABLE, "true").unwrap();
         site.send(TierProposal::DrawOwner).unwrap();
         site.confirm(URL).unwrap();
@@ -253,8 +254,7 @@ impl Site {
 
 #[test]
 fn a_run_opens_only_for_a_tiered_topic_under_a_confirmed_owner() {
-    assert_eq!(Site::at_level(3).send(TierProposal::DrawOwner), Err(UnsupportedVersion));
-    let mut site = Site::at_level(TIER_LEVEL);
+    let mut site = Site::new();
     assert_eq!(site.open(), Err(PolicyViolation));
     site.set("t", ENABLE, "true").unwrap();
     site.send(TierProposal::DrawOwner).unwrap();
@@ -448,7 +448,7 @@ fn a_mend_replaces_offsets_and_only_a_copy_gets_older_ones() {
 
 #[test]
 fn a_recovery_draws_an_owner_and_the_leader_brings_back_forgotten_commits() {
-    let mut untiered = Site::at_level(TIER_LEVEL);
+    let mut untiered = Site::new();
     untiered.recover();
     assert_eq!(untiered.image.tiers, Tiers::default());
 
@@ -598,26 +598,11 @@ fn a_restored_topic_names_the_ranges_of_a_listed_point() {
 }
 
 #[test]
-fn tiering_needs_the_level_and_the_system_key_and_no_internal_topic_gets_it() {
-    let mut old = Site::at_level(3);
-    for (key, value) in
-        [(ENABLE, "true"), ("remote.log.copy.disable", "true"), ("remote.upload.deadline.ms", "5")]
-    {
-        assert_eq!(old.set("t", key, value), Err(InvalidConfig), "{key}");
-    }
-    assert_eq!((old.set("t", ENABLE, "false"), old.set("t", "local.retention.ms", "5")), (Ok(()), Ok(())));
-
-    let mut site = Site::at_level(TIER_LEVEL);
-    let downgrade = |image: &MetadataImage| {
-        let kind = feature::UpdateKind::UnsafeDowngrade;
-        let update = feature::Update { name: METADATA_FEATURE.to_owned(), level: 3, kind };
-        feature::update(image, &BTreeMap::new(), &[update], true).is_ok()
-    };
-    assert!(downgrade(&site.image));
+fn tiering_needs_the_system_key_and_no_internal_topic_gets_it() {
+    let mut site = Site::new();
     assert_eq!(site.create("__share_group_state", &[(ENABLE, "true")]), Err(InvalidConfig));
     assert_eq!(site.set("t", "remote.log.delete.on.disable", "true"), Err(InvalidConfig));
     site.set("t", ENABLE, "true").unwrap();
-    assert!(!downgrade(&site.image));
     site.settings.remote_storage_system_enable = false;
     assert_eq!(site.create("u", &[(ENABLE, "true")]), Err(InvalidConfig));
     assert_eq!(site.set("t", "retention.ms", "5"), Ok(()));
@@ -625,7 +610,7 @@ fn tiering_needs_the_level_and_the_system_key_and_no_internal_topic_gets_it() {
 
 #[test]
 fn the_controllers_default_tiers_new_topics_and_copies_that_may_be_tiered() {
-    let mut site = Site::at_level(TIER_LEVEL);
+    let mut site = Site::new();
     site.settings.tier_new_topics = true;
     for (name, configs, expected) in [
         ("plain", vec![], Some("true")),
@@ -729,11 +714,9 @@ fn a_chain_needs_the_key_and_its_own_leader_and_only_the_loader_stays_in_sync() 
     };
     let mut site = Site::tiered();
     site.settings.backs_up_compacted = true;
-    for (level, expected) in [(TIER_LEVEL, Err(PolicyViolation)), (CHAIN_LEVEL, Ok(()))] {
-        site.apply(vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level }]);
-        site.apply(chain::publish_key(&site.image, &site.settings));
-        assert_eq!(send(&mut site, ChainChange::OpenRun), expected);
-    }
+    assert_eq!(send(&mut site, ChainChange::OpenRun), Err(PolicyViolation));
+    site.apply(chain::publish_key(&site.image, &site.settings));
+    send(&mut site, ChainChange::OpenRun).unwrap();
     upload(&mut site, 0, 100).unwrap();
     upload(&mut site, 100, 200).unwrap();
     for (from, end) in [(0, 100), (100, 200), (210, 300)] {

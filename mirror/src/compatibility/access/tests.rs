@@ -164,7 +164,6 @@ fn a_missing_super_user_has_one_finding_until_it_is_excluded() {
         matches!(&told[..], [one] if one.starts_with("clients_in_doubt: this cluster has no SCRAM")),
         "{told:?}"
     );
-    assert!(gaps.storable_at(5).clients.is_empty() && gaps.storable_at(6) == gaps);
     standby.configs.insert("mirror.users.exclude".into(), "app".into());
     assert!(standby.told(&gaps).is_empty());
 }

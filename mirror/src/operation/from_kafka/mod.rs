@@ -25,7 +25,6 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use common::config::mirror::TRUE_OFFSETS_LEVEL;
 use common::metadata::MetadataImage;
 use common::metadata::borrowed::{BorrowStage, BorrowedConfigs, Purpose};
 use common::metadata::operations::{MirrorOperation, OperationTopic, State, Step};
@@ -375,8 +374,8 @@ impl<'a> Leaving<'a> {
         self.await_stillness(memory, now_ms)?;
         let before = memory.look_before_round.get_or_insert_with(|| look.clone());
         let fence = Some(self.request(FenceAction::Expect, &self.topics));
-        // The ticket keeps the writes of older rounds out (ADR 79). An older program would not withdraw it in this step.
-        if self.ticket().is_none() && self.image.metadata_level() >= TRUE_OFFSETS_LEVEL {
+        // The ticket keeps the writes of older rounds out (ADR 79).
+        if self.ticket().is_none() {
             memory.round_since_ms = None;
             return Ok(StepProposal { fence, ..self.go_to(Step::Ready) });
         }

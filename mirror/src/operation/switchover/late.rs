@@ -18,7 +18,7 @@ use super::source::{require_counted, way_back};
 use super::{Answers, Half, Memory, Next, Turn};
 use crate::operation::loss::Losses;
 use crate::reason::{Reason, ReasonCode};
-use crate::sides::covered_topics::{COVERAGE_LEVEL, Fit, Fitting, means_whole_mirror};
+use crate::sides::covered_topics::{Fit, Fitting, means_whole_mirror};
 
 fn coverage_of(peer: &SwitchoverView) -> Option<&Coverage> {
     peer.progress.as_ref()?.coverage.as_ref()
@@ -36,9 +36,8 @@ pub(super) fn first_outside_patterns<'a>(
 }
 
 impl Half<'_> {
-    /// At the source. `None`: one of the clusters is too old, or one of the operators has meant only some topics.
+    /// At the source. `None`: one of the operators has meant only some topics.
     pub(super) fn coverage_with(&self, copy: &SwitchoverView) -> Option<Coverage> {
-        self.image.filter(|image| image.metadata_level() >= COVERAGE_LEVEL)?;
         let patterns = coverage_of(copy)?.patterns.clone();
         let own = BTreeSet::from_iter(self.topics.iter().map(|topic| topic.topic_id));
         let is_whole = means_whole_mirror(self.operation) || copy.moved.iter().all(|id| own.contains(id));

@@ -5,8 +5,7 @@
 //! configs and group offsets are equal, the copy stores a *ticket*, which allows one takeover. The source then *seals*
 //! the fence: it makes the fence permanent, and names that ticket. The copy reads the seal, and takes over.
 //!
-//! The *driver*, which is the mirror's coordinator, calls [`Half::next`] for one side. So do the simulation, and the
-//! command below metadata level 3.
+//! The *driver*, which is the mirror's coordinator, calls [`Half::next`] for one side. So does the simulation.
 //!
 //! - `source` and `copy` have the steps of the two sides. `standing` is what each side shows to the other.
 //! - `checks` must pass before the sides change, and `drain` compares the logs behind the fence.

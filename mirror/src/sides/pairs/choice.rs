@@ -3,14 +3,12 @@
 
 use common::config::mirror::topics::{StandingPatterns, filter_of};
 use common::metadata::MetadataImage;
-use common::metadata::pairs::PAIRS_LEVEL;
 use common::metadata::record::ConfigResourceType;
 use common::names::is_valid_topic_name;
 use protocol::mirror::ListMirrorsResponse;
 use protocol::mirror::list_mirrors::PeerMirror;
 use protocol::{ErrorCode, StrBytes};
 
-use super::shared_name;
 use crate::sides::role::exchange::MOST_TOPICS;
 use crate::sides::role::{MOST_SAMPLES, living, partner_of, presumed_partner, source_of};
 
@@ -104,14 +102,6 @@ pub(super) fn in_image(image: &MetadataImage, peer: &PeerMirror, may_use: impl F
     choose(peer, &Vec::from_iter(existing.chain(deleted)))
 }
 
-/// Whether a mirror of another pair has the name of the peer's mirror, and this cluster cannot store both pairs.
-pub(super) fn collides(image: &MetadataImage, (peer_id, first): (&str, &str), reverse: &str) -> bool {
-    image.metadata_level() < PAIRS_LEVEL
-        && first != reverse
-        && source_of(image, first) == peer_id
-        && living(image, first).next().is_some()
-}
-
 /// Adds the choice to a response that lists the mirrors which the client may see.
 pub fn answer(image: &MetadataImage, peer: Option<PeerMirror>, response: &mut ListMirrorsResponse) {
     let Some(mut peer) = peer else { return };
@@ -119,18 +109,13 @@ pub fn answer(image: &MetadataImage, peer: Option<PeerMirror>, response: &mut Li
     peer.other_mirrors.truncate(MOST_SAMPLES);
     let has_names =
         is_valid_topic_name(&peer.name) && (peer.new_name.is_empty() || is_valid_topic_name(&peer.new_name));
-    let (code, why) = if has_names {
-        let name =
-            in_image(image, &peer, |name| response.mirrors.iter().any(|seen| *seen.mirror_name == *name));
-        if !collides(image, (peer.cluster_id.as_str(), peer.name.as_str()), &name) {
-            response.reverse_mirror = Some(name.into());
-            return;
-        }
-        (ErrorCode::InvalidRequest, shared_name(&peer.name).to_string())
-    } else {
-        (ErrorCode::InvalidMirrorName, "that is no valid name of a mirror".to_owned())
-    };
-    (response.error_code, response.error_message) = (code.code(), Some(why.into()));
+    if !has_names {
+        response.error_code = ErrorCode::InvalidMirrorName.code();
+        response.error_message = Some("that is no valid name of a mirror".into());
+        return;
+    }
+    let name = in_image(image, &peer, |name| response.mirrors.iter().any(|seen| *seen.mirror_name == *name));
+    response.reverse_mirror = Some(name.into());
 }
 
 #[cfg(test)]

@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use common::metadata::MetadataImage;
 use common::metadata::fences::Fence;
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, Step};
-use common::metadata::pairs::PAIRS_LEVEL;
 use common::words::some_of;
 
-use super::choice::{SUFFIX, collides};
-use super::{SourceMirrors, shared_name};
+use super::SourceMirrors;
+use super::choice::SUFFIX;
 use crate::reason::{Reason, ReasonCode};
 use crate::sides::direction::Force;
 use crate::sides::role::{living, partner_of, presumed_partner, role_of, source_of};
@@ -167,12 +166,6 @@ fn require_own_pair(
         || (mirror != partner && presumed_partner(image, mirror) == Some(partner));
     if !is_prepared && living(image, mirror).next().is_some() {
         return refuse("copies other topics, which change sides on their own".to_owned());
-    }
-    if collides(image, (source_of(image, mirror), partner), mirror) {
-        return Err(shared_name(partner));
-    }
-    if image.metadata_level() < PAIRS_LEVEL && mirror != partner && source.names.contains(mirror) {
-        return Err(shared_name(mirror));
     }
     Ok(())
 }

@@ -8,13 +8,12 @@ use common::config::mirror::synchronous::TOPICS as SYNC_TOPICS;
 use common::config::mirror::topics::{INCLUDE, StandingPatterns, stopped_patterns};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::metadata::pairs::PAIRS_LEVEL;
 use common::words::{flag, quoted};
 use protocol::mirror::list_mirrors::PeerMirror;
 
-use super::{SourceMirrors, choice, shared_name};
+use super::{SourceMirrors, choice};
 use crate::reason::{CLUSTER_FLAGS, Reason, ReasonArgument, ReasonCode};
-use crate::sides::role::{MOST_SAMPLES, copies, keeps_roles, living, partner_of, source_of};
+use crate::sides::role::{MOST_SAMPLES, copies, living, partner_of, source_of};
 
 /// A command of the repair, with the mirror that gets the topics.
 enum Step<'a> {
@@ -38,12 +37,6 @@ pub fn reasons(
     let mut all = repair.of_other_partners(source);
     if all.is_empty() {
         all = repair.of_emptied_mirrors();
-    }
-    let has_namesake = source.names.contains(mirror) && source.topics.is_empty();
-    let is_reverse =
-        image.mirrors.get(mirror).is_some_and(|known| known.mode.has_rejoined || known.mode.inherits);
-    if keeps_roles(image) && image.metadata_level() < PAIRS_LEVEL && has_namesake && !is_reverse {
-        all.push(Reason { code: ReasonCode::MirrorNameShared, detail: String::new(), ..shared_name(mirror) });
     }
     all
 }

@@ -16,7 +16,6 @@ pub mod merged;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::metadata::pairs::PAIRS_LEVEL;
 use common::names::is_valid_topic_name;
 use protocol::mirror::alter_fence::TopicStanding;
 
@@ -61,13 +60,4 @@ impl SourceMirrors {
     fn mirror_of(&self, topic: &str) -> Option<&str> {
         self.topics.get(topic).map(|topic| topic.mirror.as_str())
     }
-}
-
-/// Below that level, a role is stored under the names of its mirrors alone.
-fn shared_name(name: &str) -> Reason {
-    let detail = format!(
-        "both clusters have a mirror '{name}', each for other topics. That needs metadata level {PAIRS_LEVEL}, so run \
-         `kagami quorum upgrade` at both"
-    );
-    Reason::new(ReasonCode::PairsMerged, detail).mended_by(format!("kagami quorum upgrade {CLUSTER_FLAGS}"))
 }

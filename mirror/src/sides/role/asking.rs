@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use common::ids::TopicId;
-use common::metadata::pairs::PAIRS_LEVEL;
 use common::metadata::roles::{Cause, FirstSource, HeardRole, PeerKind, Role, RoleAnswer, SiteRole};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::names::is_valid_topic_name;
@@ -15,8 +14,8 @@ use protocol::mirror::roles::{
 
 use super::exchange::MOST_TOPICS;
 use super::{
-    HIGHEST_GENERATION, MOST_SAMPLES, copies, heard_by, highest_generation, keeps_roles, living, own_id,
-    partner_of, role_of, source_of, taken_over, text,
+    HIGHEST_GENERATION, MOST_SAMPLES, copies, heard_by, highest_generation, living, own_id, partner_of,
+    role_of, source_of, taken_over, text,
 };
 use crate::sides::rebuilt::may_claim;
 
@@ -33,7 +32,7 @@ pub struct Asker<'a> {
 pub fn is_due(image: &MetadataImage, mirror: &str) -> bool {
     let has_source = image.mirrors.get(mirror).is_some_and(|known| known.source_cluster_id.is_some());
     let is_kafka = heard_by(image, mirror).is_some_and(|heard| heard.answer.kind == PeerKind::Kafka);
-    keeps_roles(image) && has_source && !is_kafka && (!image.is_paused(mirror) || notifies(image, mirror))
+    has_source && !is_kafka && (!image.is_paused(mirror) || notifies(image, mirror))
 }
 
 /// The record, unless it speaks of another site than the mirror's source.
@@ -146,13 +145,12 @@ pub fn is_sound(heard: &HeardRole) -> bool {
 
 /// The records of an answer. A late report does no harm, because the broker reports until the image has its newest.
 pub fn store(image: &MetadataImage, mirror: &str, mut heard: HeardRole) -> Vec<MetadataRecord> {
-    let Some(known) = image.mirrors.get(mirror).filter(|_| keeps_roles(image) && is_sound(&heard)) else {
+    let Some(known) = image.mirrors.get(mirror).filter(|_| is_sound(&heard)) else {
         return Vec::new();
     };
     if known.source_cluster_id.as_deref().is_some_and(|id| *id != *heard.answer.cluster_id) {
         return Vec::new();
     }
-    heard.answer.partner.take_if(|_| image.metadata_level() < PAIRS_LEVEL);
     // Only the question before a failback names the topics of a new mirror. An earlier question must not undo its answer.
     let loses_partner = heard.answer.partner.as_deref() == Some("") && partner_of(image, mirror).is_some();
     if loses_partner && image.roles.of_local(mirror).is_none() && living(image, mirror).next().is_none() {

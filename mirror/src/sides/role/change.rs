@@ -14,8 +14,8 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::MIRROR_NAME_CONFIG;
 
 use super::{
-    copies, heard_by, highest_generation, keeps_roles, living, mirrors_of, name_at_source, next_generation,
-    partner_of, presumed_partner, source_of, taken_over, unstored,
+    copies, heard_by, highest_generation, living, mirrors_of, name_at_source, next_generation, partner_of,
+    presumed_partner, source_of, taken_over, unstored,
 };
 use crate::sides::covered_topics::means_whole_mirror;
 use crate::sides::rebuilt::affirmed;
@@ -25,7 +25,6 @@ use crate::sides::rebuilt::affirmed;
 pub fn of_switchover(image: &MetadataImage, operation: &MirrorOperation) -> RoleChange {
     let named = || HashSet::<_>::from_iter(operation.topics.iter().map(|topic| TopicId(topic.topic_id)));
     let is_whole = match operation.kind {
-        _ if !keeps_roles(image) => return RoleChange::Untold,
         Kind::SwitchoverCopy | Kind::SwitchoverFromKafka => {
             let named = named();
             copies(image, &operation.mirror).all(|topic| named.contains(&topic.id))
@@ -92,7 +91,7 @@ fn event<'a>(before: &'a MetadataImage, record: &'a MetadataRecord) -> Option<Ev
 
 /// False: `follow` gives no record, so nobody needs the image after the batch.
 pub fn may_change(before: &MetadataImage, records: &[MetadataRecord]) -> bool {
-    keeps_roles(before) && records.iter().any(|record| event(before, record).is_some())
+    records.iter().any(|record| event(before, record).is_some())
 }
 
 /// The records that belong in one batch with `records`. None of them can be refused, so none delays a failover.
@@ -101,9 +100,6 @@ pub fn follow(
     after: &MetadataImage,
     records: &[MetadataRecord],
 ) -> Vec<MetadataRecord> {
-    if !keeps_roles(before) {
-        return Vec::new();
-    }
     let batch = Batch { before, after, records };
     let (mut changed, mut lifted) = (BTreeMap::new(), BTreeSet::new());
     for event in records.iter().filter_map(|record| event(before, record)) {
@@ -230,7 +226,7 @@ impl Batch<'_> {
             () if living(before, mirror).next().is_none() => FirstSource::ThisCluster,
             () => FirstSource::Unknown,
         };
-        let pair = MirrorPair::begin(before, name, first_source);
+        let pair = Some(MirrorPair::begin(before, name, first_source));
         vec![SiteRole { name: name.into(), role: unstored(before, mirror), pair, ..SiteRole::default() }]
     }
 

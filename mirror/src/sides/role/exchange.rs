@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use common::ids::TopicId;
-use common::metadata::roles::{Cause, Notice, PeerKind, ROLES_LEVEL, Role, RoleAnswer, SiteRole};
+use common::metadata::roles::{Cause, Notice, PeerKind, Role, RoleAnswer, SiteRole};
 use common::metadata::synchronous::SyncHold;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::names::is_valid_topic_name;
@@ -17,9 +17,7 @@ use super::change::changed;
 use super::listener::has_unconfirmed_broker;
 use super::lookup::{self, AskedPair};
 use super::naming::Naming;
-use super::{
-    HIGHEST_GENERATION, MOST_SAMPLES, copies, keeps_roles, mirrors_of, next_generation, own_id, text,
-};
+use super::{HIGHEST_GENERATION, MOST_SAMPLES, copies, mirrors_of, next_generation, own_id, text};
 use crate::reason::Refusal;
 use crate::sides::rebuilt::{affirmed, awaits_unfence};
 
@@ -100,7 +98,7 @@ pub fn judge(
         RoleAction::Confirm if !may_alter && reads_topics() => {
             stored.map(|old| with_copy(old.clone(), request))
         }
-        _ if !may_alter || !keeps_roles(image) => None,
+        _ if !may_alter => None,
         RoleAction::Look => None,
         RoleAction::Confirm => stored.map(|old| with_copy(confirmed(image, old, request), request)),
         RoleAction::Notice => noticed(image, &old, stored.is_some(), request),
@@ -116,7 +114,7 @@ pub fn judge(
     let is_sender = shown.peer_cluster_id.as_ref() == request.peer_cluster_id.as_str();
     let answer = RoleAnswer {
         cluster_id: text(own_id(image)),
-        kind: if keeps_roles(image) { PeerKind::KeepsRoles } else { PeerKind::Older },
+        kind: PeerKind::KeepsRoles,
         mirror_name: text(name),
         role: shown.role,
         is_stored: stored.is_some() || new.is_some(),
@@ -235,10 +233,6 @@ fn overruled(
     is_claimed: bool,
 ) -> Result<Option<SiteRole>, Refusal> {
     let name = request.mirror_name.as_str();
-    if !keeps_roles(image) {
-        let why = format!("a cluster stores roles only from metadata level {ROLES_LEVEL} on");
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, why));
-    }
     let Some(old) = stored else {
         return Err(Refusal::new(
             ErrorCode::UnknownMirror,

@@ -2,15 +2,14 @@
 //! sites, or a source whose bootstrap listener a failover could not close.
 
 use common::metadata::MetadataImage;
-use common::metadata::pairs::PAIRS_LEVEL;
-use common::metadata::roles::{Cause, FirstSource, PeerKind, PeerListener, ROLES_LEVEL, Role, SiteRole};
+use common::metadata::roles::{Cause, FirstSource, PeerKind, PeerListener, Role, SiteRole};
 use common::words::flag;
 use protocol::mirror::roles::{DescribedPair, DescribedRole, ListenerFacts, ListenerState, Successor};
 
 use super::asking::{notifies, present_answer, rival};
 use super::{
-    copies, heard_by, keeps_roles, listener, living, mirrors_of, own_id, partner_of, role_of, source_of,
-    taken_over, text, unstored,
+    copies, heard_by, listener, living, mirrors_of, own_id, partner_of, role_of, source_of, taken_over, text,
+    unstored,
 };
 use crate::reason::{CLUSTER_FLAGS, Reason, ReasonArgument, ReasonCode};
 use crate::sides::rebuilt;
@@ -50,7 +49,7 @@ pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
                 mirror_name: text(mirror),
                 role: unstored(image, mirror),
                 peer_cluster_id: text(source_of(image, mirror)),
-                pair: (image.metadata_level() >= PAIRS_LEVEL).then(|| DescribedPair {
+                pair: Some(DescribedPair {
                     id: text(mirror),
                     local_mirror: Some(text(mirror)),
                     remote_mirror: partner_of(image, mirror).map(text),
@@ -95,9 +94,6 @@ pub fn grant(operation: &str, resource: &str, name: &str) -> ReasonArgument {
 pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts]) -> Vec<Reason> {
     if image.is_detached(mirror) {
         return vec![Reason::new(ReasonCode::Detached, "")];
-    }
-    if !keeps_roles(image) {
-        return Vec::new();
     }
     let role = role_of(image, mirror);
     let has_listener = listeners.iter().any(|one| match listener::followed(image, one) {
@@ -192,7 +188,7 @@ fn obstacle_to_notice(image: &MetadataImage, mirror: &str, has_listener: bool) -
         (PeerListener::Absent, _) | (_, PeerKind::Kafka) => return None,
         // An older release does not report its listeners. Sites usually have the same.
         (PeerListener::NotTold | PeerListener::OtherName, _) if !has_listener => return None,
-        (_, PeerKind::Older) => format!("the source is below metadata level {ROLES_LEVEL}"),
+        (_, PeerKind::Older) => "the source is too old to store a role".to_owned(),
         (PeerListener::OtherName, _) => {
             format!("no bootstrap listener of the source names the mirror '{name}'")
         }

@@ -1,11 +1,11 @@
 //! PURE: infers from its topics whether a site is production while it stores no role, so that its bootstrap listeners
-//! still open and close correctly. That is so below metadata level 4, and until the first role is stored (ADR 69).
+//! still open and close correctly. That is so until the first role is stored (ADR 69).
 
 use common::metadata::MetadataImage;
 use common::metadata::fences::{Fence, FenceStage};
 use common::metadata::image::TopicImage;
 use common::metadata::operations::Kind;
-use common::metadata::pairs::{MirrorPair, PAIRS_LEVEL};
+use common::metadata::pairs::MirrorPair;
 use common::metadata::roles::{Cause, Role, SiteRole};
 use protocol::mirror::roles::{ListenerFacts, ListenerState};
 
@@ -45,7 +45,7 @@ fn infer(image: &MetadataImage, mirror: &str, listener: &ListenerFacts) -> Optio
                 && is_first_copy(image, mirror)
                 && partner_of(image, mirror).is_none())
     };
-    if listener.names_first_cluster && image.metadata_level() >= PAIRS_LEVEL && is_of_other_pair() {
+    if listener.names_first_cluster && is_of_other_pair() {
         return listener.is_first_cluster.then_some((Role::Production, Cause::First));
     }
     if image.is_detached(mirror) {
@@ -113,13 +113,11 @@ pub fn first_role(image: &MetadataImage, listener: &ListenerFacts) -> Option<Sit
         peer_cluster_id: peer.into(),
         ..SiteRole::default()
     };
-    if image.metadata_level() >= PAIRS_LEVEL {
-        let mut pair = MirrorPair::of_names(image, &first, image.offset.next());
-        if listener.names_first_cluster {
-            pair.first_source = first_source(listener);
-        }
-        first.pair = Some(pair);
+    let mut pair = MirrorPair::of_names(image, &first, image.offset.next());
+    if listener.names_first_cluster {
+        pair.first_source = first_source(listener);
     }
+    first.pair = Some(pair);
     Some(first)
 }
 

@@ -8,7 +8,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::names::is_valid_topic_name;
 use protocol::mirror::roles::{ListenerFacts, ListenerState};
 
-use super::{copies, heard_by, inference, keeps_roles, living, mirrors_of, role_of, taken_over, text};
+use super::{copies, heard_by, inference, living, mirrors_of, role_of, taken_over, text};
 use crate::sides::rebuilt::may_claim;
 use crate::sides::source_fence::receiving::is_fenced_by_successor;
 
@@ -135,7 +135,7 @@ pub fn is_wait_over(image: &MetadataImage, listener: &ListenerFacts, epoch: Brok
     let is_over = |role: &SiteRole| {
         role.confirmed_at.0 > epoch.0 || (role.cause == Cause::TakeOver && !role.has_failed_back)
     };
-    listener.has_waited || !keeps_roles(image) || followed(image, listener).is_some_and(is_over)
+    listener.has_waited || followed(image, listener).is_some_and(is_over)
 }
 
 /// The listener's state at a broker that is unfenced under `epoch`.
@@ -155,7 +155,7 @@ pub(super) fn has_unconfirmed_broker(image: &MetadataImage, role: &SiteRole) -> 
 ///
 /// A broker whose listener is open shows that the site was not down. So it ends the wait of those that start later.
 pub fn records(image: &MetadataImage, listener: &ListenerFacts) -> Option<MetadataRecord> {
-    if !keeps_roles(image) || !is_valid_topic_name(&listener.mirror_name) {
+    if !is_valid_topic_name(&listener.mirror_name) {
         return None;
     }
     let Some(role) = named_role(image, listener) else {

@@ -155,8 +155,10 @@ impl<'a> Lookup<'a> {
             name: name.into(),
             role: existing.map_or(Role::Production, |mirror| unstored(image, mirror)),
             peer_cluster_id: existing.map_or("", |mirror| source_of(image, mirror)).into(),
-            pair: MirrorPair::begin(image, name, first_source)
-                .map(|pair| MirrorPair { local: local.map(Arc::from), ..pair }),
+            pair: Some(MirrorPair {
+                local: local.map(Arc::from),
+                ..MirrorPair::begin(image, name, first_source)
+            }),
             ..SiteRole::default()
         }
     }

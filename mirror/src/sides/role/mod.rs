@@ -25,17 +25,13 @@ pub mod naming;
 
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::metadata::roles::{HeardRole, ROLES_LEVEL, Role, SiteRole};
+use common::metadata::roles::{HeardRole, Role, SiteRole};
 use protocol::StrBytes;
 
 /// Another cluster chooses a generation, and it must stay exact in a JSON number.
 pub const HIGHEST_GENERATION: i64 = 1 << 52;
 /// How many topics a request names, so that the other site finds the pair even if it does not know the mirror's name.
 pub const MOST_SAMPLES: usize = 100;
-
-pub fn keeps_roles(image: &MetadataImage) -> bool {
-    image.metadata_level() >= ROLES_LEVEL
-}
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
@@ -91,7 +87,7 @@ fn name_at_source<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a str>
     is_paired.then_some(answer.mirror_name.as_str())
 }
 
-/// The source's mirror of the same pair. `None` also below metadata level 5, and beside a source of version 0.4.0.
+/// The source's mirror of the same pair.
 pub fn partner_of<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a str> {
     let answered = heard_by(image, mirror).and_then(|heard| heard.answer.partner.as_deref());
     answered.filter(|name| !name.is_empty()).or_else(|| {

@@ -8,7 +8,7 @@ use common::metadata::borrowed::BorrowStage;
 use common::metadata::fence_orders::{FenceOrder, Mandate, SourceKind};
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, Step};
-use common::metadata::roles::{Cause, PeerKind, ROLES_LEVEL, Role};
+use common::metadata::roles::{Cause, PeerKind, Role};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
 use common::words::count;
@@ -139,7 +139,7 @@ pub fn warnings(
     }
     match heard_by(image, &failover.mirror).map(|heard| &heard.answer) {
         Some(answer) if answer.kind == PeerKind::Older => {
-            causes.push(format!("it was below metadata level {ROLES_LEVEL} at its last answer"));
+            causes.push("at its last answer, it was too old for that".to_owned());
         }
         Some(answer) if answer.kind == PeerKind::KeepsRoles => {
             let lacked = |what: &str| format!("at its last answer, the mirror's user lacked {what} there");

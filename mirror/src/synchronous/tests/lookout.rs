@@ -2,7 +2,7 @@
 
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::record::BrokerRegistration;
-use common::metadata::witness::{Agreement, Folder, HANDOVER_LEVEL, Mode, Offer, Settings, Term};
+use common::metadata::witness::{Agreement, Folder, Mode, Offer, Settings, Term};
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use protocol::mirror::commits::{CommitOffset, DecidedCommit};
 
@@ -152,7 +152,6 @@ fn the_status_waits_for_a_valid_receipt_of_each_successor() {
         in_controlled_shutdown: false,
     };
     image.brokers.insert(peer, Arc::new(registration));
-    image.features.insert(METADATA_FEATURE.to_owned(), HANDOVER_LEVEL);
     assert_eq!(lookout.awaited_successor(&image, "dr"), None, "only the coordinator is in sync");
     let states = Arc::make_mut(image.topics.by_id.get_mut(&TopicId(Uuid::from_u128(2))).unwrap());
     states.partitions.iter_mut().for_each(|it| Arc::make_mut(it).registration.isr.push(peer));
@@ -163,14 +162,11 @@ fn the_status_waits_for_a_valid_receipt_of_each_successor() {
     }
     Arc::make_mut(image.brokers.get_mut(&peer).unwrap()).broker_epoch = BrokerEpoch(2);
     assert_eq!(lookout.awaited_successor(&image, "dr"), Some(peer), "it has restarted");
-    image.features.insert(METADATA_FEATURE.to_owned(), HANDOVER_LEVEL - 1);
-    assert_eq!(lookout.awaited_successor(&image, "dr"), None, "older brokers send no receipt");
 }
 
 #[test]
 fn only_a_new_topic_with_records_from_before_its_hold_waits_for_an_offset_sync() {
     let mut image = standby(0);
-    image.features.insert(METADATA_FEATURE.to_owned(), HANDOVER_LEVEL);
     Arc::make_mut(image.synchronous.in_sync.get_mut("dr").unwrap()).topics.clear();
     for (is_new, empty, waits) in [(false, vec![0], true), (false, vec![0, 1], false), (true, vec![], false)]
     {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use common::ids::{BrokerEpoch, BrokerId, LeaderEpoch};
 use common::metadata::MetadataImage;
 use common::metadata::synchronous::SyncRequest;
-use common::metadata::witness::{Agreement, Folder, HANDOVER_LEVEL, Settings, Term};
+use common::metadata::witness::{Agreement, Folder, Settings, Term};
 use protocol::mirror::synchronous::DescribedHandover;
 
 use super::claims::WitnessView;
@@ -120,11 +120,12 @@ impl Lookout {
             handover.is_armed &= !is_lost;
         }
         let Source::Hold(Some(hold)) = &seen.source else { return next };
-        let proof = image.synchronous.in_sync.get(mirror).map(Arc::as_ref).filter(|proof| {
-            proof.witness == Some(present)
-                && image.metadata_level() >= HANDOVER_LEVEL
-                && !has_failed_over(image, request)
-        });
+        let proof = image
+            .synchronous
+            .in_sync
+            .get(mirror)
+            .map(Arc::as_ref)
+            .filter(|proof| proof.witness == Some(present) && !has_failed_over(image, request));
         self.always_held.note(proof, hold);
         let Some(period) = hold.witness.as_ref().map(|wire| Agreement::of_wire(wire).term) else {
             return next;
@@ -206,8 +207,7 @@ impl Lookout {
     /// A broker that could succeed this coordinator, but has not confirmed the handover. Only the status waits for it.
     /// A receipt does not expire, because a frozen broker keeps its handover, and soon leaves the in-sync replicas.
     pub fn awaited_successor(&self, image: &MetadataImage, mirror: &str) -> Option<BrokerId> {
-        let request =
-            image.synchronous.requests.get(mirror).filter(|_| image.metadata_level() >= HANDOVER_LEVEL)?;
+        let request = image.synchronous.requests.get(mirror)?;
         successors(image, mirror).into_iter().find(|id| {
             let wanted = image.brokers.get(id).map(|known| (known.broker_epoch, Some(request.id)));
             self.receipts.get(id).copied() != wanted

@@ -7,8 +7,6 @@ use std::collections::BTreeMap;
 
 use common::metadata::witness::Settings;
 
-/// Below this metadata level no status fails for it, because a rolling upgrade waits for a healthy status.
-pub const OUTAGE_LEVEL: i16 = 6;
 const LASTING_MS: i64 = 30_000;
 /// A broker that no longer answers may have been removed.
 const FORGOTTEN_MS: i64 = 10_000;

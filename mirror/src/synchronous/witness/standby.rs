@@ -24,11 +24,10 @@ pub enum Finding {
 
 impl Finding {
     /// W11: a failover that locks applications out, or opens topics to everybody, needs an operator's decision.
-    /// A reason with a metadata level never counts, because an upgrade must not disarm a witness.
     pub fn of_access(code: ReasonCode) -> Option<Finding> {
         use ReasonCode::{AclsNotCopied, NoAuthorizer, NotKnown, ResourceOpen, StandbyDenies, UsersMissing};
         let disarming = [UsersMissing, AclsNotCopied, NoAuthorizer, ResourceOpen, StandbyDenies, NotKnown];
-        (disarming.contains(&code) && !code.has_level()).then_some(Finding::Reported(code))
+        disarming.contains(&code).then_some(Finding::Reported(code))
     }
 }
 

@@ -80,7 +80,7 @@ async fn case_48_threat_hostile_broker_or_controller_speaks_only_for_itself() ->
     as_broker_8!([(broker, other_id), (controller, other_role)]; register_broker RegisterBrokerRequest);
     as_broker_8!([(broker, other_id), (controller, other_role), (unregistered, unknown)];
         heartbeat HeartbeatRequest, alter_partition AlterPartitionRequest, report_log_ends ReportLogEndsRequest,
-        assign_replicas_to_dirs AssignReplicasToDirsRequest, allocate_producer_ids AllocateProducerIdsRequest,
+        assign_replicas_to_dirs AssignReplicasToDirsRequest,
         forward ForwardRequest, propose_mirror ProposeMirrorRequest, report_mirror ReportMirrorRequest,
         propose_tier ProposeTierRequest);
     refused(other_id, async || subscribe(secured, broker, 8).await).await?;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::metadata::session::Session;
+use broker_metadata::session::Session;
 use common::config::pulses::{PULSE_TIMEOUT_MS, PulseTimes};
 use common::ids::{BrokerEpoch, BrokerId, IncarnationId, Term};
 use common::metadata::features::{METADATA_FEATURE, METADATA_LEVEL, known_levels};

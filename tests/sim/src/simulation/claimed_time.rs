@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker::mirror::lag::{Contact, Lag, Now};
-use broker::mirror::source::confirmation::{Round, UncopiedTopics};
-use broker::mirror::source::{SourceMetadata, SourcePartition, SourceTopic};
+use broker_mirroring::lag::{Contact, Lag, Now};
+use broker_mirroring::source::confirmation::{Round, UncopiedTopics};
+use broker_mirroring::source::{SourceMetadata, SourcePartition, SourceTopic};
 use common::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
 use super::Outcome;

@@ -3,9 +3,9 @@
 
 use std::convert::Infallible;
 
-use broker::log::{BatchMark, LogRange};
-use broker::replica::comparison::{Comparison, LeaderBatches};
-use broker::replica::state::ReplicaEvent;
+use broker_log::{BatchMark, LogRange};
+use broker_replica::comparison::{Comparison, LeaderBatches};
+use broker_replica::state::ReplicaEvent;
 use common::ids::*;
 use common::metadata::record::CutKind;
 

@@ -1,10 +1,10 @@
 //! The mirror coordinator of a cluster: the product's shard, behind a broker that is now and then away,
 //! and whose answer may be lost although the record is durable.
 
-use broker::coordinator::Shard;
-use broker::mirror::coordinator::{MirrorShard, StateKey};
-use broker::mirror::deps::StateWrite;
-use broker::mirror::state::{MirrorEvent, StoreError, Token};
+use broker_coordinator::Shard;
+use broker_mirroring::coordinator::{MirrorShard, StateKey};
+use broker_mirroring::deps::StateWrite;
+use broker_mirroring::state::{MirrorEvent, StoreError, Token};
 use common::ids::{LeaderEpoch, Offset};
 use common::mirror_state::MirrorState;
 
@@ -39,7 +39,7 @@ impl World {
         cluster: usize,
         mirror: usize,
         partition: usize,
-    ) -> Option<broker::mirror::coordinator::StateRecord> {
+    ) -> Option<broker_mirroring::coordinator::StateRecord> {
         let key = self.state_key(cluster, mirror, partition);
         self.clusters[cluster].coordinator.shard.read(&key).ok().flatten().cloned()
     }

@@ -1,12 +1,12 @@
 //! What can happen in a run: messages that arrive, times that come.
 
-use broker::mirror::deps::StateWrite;
-use broker::mirror::source::position::Recorded;
-use broker::mirror::state::{MirrorEvent, MirrorFacts, ProposalError, SourceLeader, Token};
-use broker::replica::IsrProposalItem;
-use broker::replica::comparison::LeaderBatches;
-use broker::replica::fetcher::fetch_state::LeaderAnswer;
-use broker::replica::manager::IsrAnswer;
+use broker_mirroring::deps::StateWrite;
+use broker_mirroring::source::position::Recorded;
+use broker_mirroring::state::{MirrorEvent, MirrorFacts, ProposalError, SourceLeader, Token};
+use broker_replica::IsrProposalItem;
+use broker_replica::comparison::LeaderBatches;
+use broker_replica::fetcher::fetch_state::LeaderAnswer;
+use broker_replica::manager::IsrAnswer;
 use common::ids::*;
 use controller::control::mirror::propose::Proposal;
 use controller::control::unclean::ToldLogEnd;

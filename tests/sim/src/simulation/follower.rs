@@ -1,15 +1,15 @@
 //! Fetching between the replicas of a partition, both sides, as the product's `replica::read` and
 //! `replica::follower` do it.
 
-use broker::invariant::check;
-use broker::replica::PartitionError;
-use broker::replica::comparison::Comparison;
-use broker::replica::fetcher::fetch_state::{
+use broker_log::invariant::check;
+use broker_replica::PartitionError;
+use broker_replica::comparison::Comparison;
+use broker_replica::fetcher::fetch_state::{
     DivergingEpoch, FollowerAction, LeaderAnswer, LocalLog, action, truncation_offset,
 };
-use broker::replica::last_batch::may_end_in_copied_tail;
-use broker::replica::position::{FollowerPosition, PositionQuestion, follower_position};
-use broker::replica::state::{FollowerFetch, ReplicaEvent, Role};
+use broker_replica::last_batch::may_end_in_copied_tail;
+use broker_replica::position::{FollowerPosition, PositionQuestion, follower_position};
+use broker_replica::state::{FollowerFetch, ReplicaEvent, Role};
 use common::ids::*;
 use protocol::ErrorCode;
 

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use broker::log::LogRange;
-use broker::mirror::deps::LocalStatus;
-use broker::mirror::state::{CutFact, LastMirrored, MirrorEvent, MirrorFacts, SourcePosition};
-use broker::replica::state::ReplicaEvent;
+use broker_log::LogRange;
+use broker_mirroring::deps::LocalStatus;
+use broker_mirroring::state::{CutFact, LastMirrored, MirrorEvent, MirrorFacts, SourcePosition};
+use broker_replica::state::ReplicaEvent;
 use common::ids::*;
 use common::metadata::record::{Cut, CutKind, LeaderRecoveryState};
 use common::metadata::{MetadataImage, MetadataRecord};
@@ -256,7 +256,7 @@ impl World {
                     && let Some(cuts) = &mut check.cuts
                 {
                     cuts.lowest_since = None;
-                    check.end_of_last_epoch = broker::mirror::state::EpochEnd::NotAsked;
+                    check.end_of_last_epoch = broker_mirroring::state::EpochEnd::NotAsked;
                 }
                 if self.is(Mutation::SourceCutIsNotNoted)
                     && let Some(cuts) = &mut check.cuts

@@ -1,7 +1,7 @@
 //! A partition's log as a list of batches, with what has reached the disk told apart from what has not.
 //! Epochs, producers and cut points are the product's own.
 
-use broker::log::{
+use broker_log::{
     AppendError, AppendOrigin, BatchContent, EpochCache, ProducerBatch, ProducerState, stopping_cut,
 };
 use common::ids::*;

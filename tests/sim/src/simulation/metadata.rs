@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker::invariant::check;
-use broker::replica::cut::{self, CutReplica, LossPart};
-use broker::replica::state::{Assignment, ReplicaEffect, ReplicaEvent, ReplicaSettings, ReplicaState};
+use broker_log::invariant::check;
+use broker_replica::cut::{self, CutReplica, LossPart};
+use broker_replica::state::{Assignment, ReplicaEffect, ReplicaEvent, ReplicaSettings, ReplicaState};
 use common::ids::*;
 use common::metadata::local_changes::LocalReplica;
 use common::metadata::record::{CutKind, LeaderRecoveryState};

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use broker::mirror::coordinator::StateKey;
-use broker::mirror::deps::{LocalStatus, StateWrite};
-use broker::mirror::manager::conditions::{check_proposal, high_watermark_at_end, may_act, replicas_aligned};
-use broker::mirror::state::*;
-use broker::replica::state::ReplicaEvent;
+use broker_mirroring::coordinator::StateKey;
+use broker_mirroring::deps::{LocalStatus, StateWrite};
+use broker_mirroring::manager::conditions::{
+    check_proposal, high_watermark_at_end, may_act, replicas_aligned,
+};
+use broker_mirroring::state::*;
+use broker_replica::state::ReplicaEvent;
 use common::ids::*;
 use common::metadata::record::CutKind;
 use common::metadata::{MetadataDelta, MetadataImage};

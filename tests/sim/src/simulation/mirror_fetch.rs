@@ -1,8 +1,8 @@
 //! Copying from a source: the fetcher's slot here, and the source's leader that serves it as a consumer.
 
-use broker::mirror::fetcher::answer::{Outcome, refused};
-use broker::mirror::state::{FailureKind, FailureReason, FetchStop, MirrorEvent, SourceLeader, Token};
-use broker::replica::state::ReplicaEvent;
+use broker_mirroring::fetcher::answer::{Outcome, refused};
+use broker_mirroring::state::{FailureKind, FailureReason, FetchStop, MirrorEvent, SourceLeader, Token};
+use broker_replica::state::ReplicaEvent;
 use common::ids::*;
 use protocol::ErrorCode;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use broker::replica::alter_partition::IsrQueue;
-use broker::replica::state::{IsrOutcome, ReplicaEvent, Role};
+use broker_replica::alter_partition::IsrQueue;
+use broker_replica::state::{IsrOutcome, ReplicaEvent, Role};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use controller::control::unclean::{LogEnd, ToldLog, ToldLogEnd};
@@ -122,7 +122,7 @@ impl World {
         &mut self,
         from: Node,
         partition: usize,
-        token: Option<broker::mirror::state::Token>,
+        token: Option<broker_mirroring::state::Token>,
         proposal: controller::control::mirror::propose::Proposal,
     ) {
         let Some(broker_epoch) = self.broker(from).epoch else { return };
@@ -177,14 +177,14 @@ impl World {
                 }
             }
             Response::Proposed { partition, token, result } => {
-                let event = broker::mirror::state::MirrorEvent::Proposed { token, result };
+                let event = broker_mirroring::state::MirrorEvent::Proposed { token, result };
                 self.mirror_event(to, partition, event);
             }
             Response::Nothing => {}
         }
     }
 
-    pub fn send_proposals(&mut self, node: Node, proposals: Vec<broker::replica::IsrProposalItem>) {
+    pub fn send_proposals(&mut self, node: Node, proposals: Vec<broker_replica::IsrProposalItem>) {
         let number = self.number();
         self.trace(|| format!("{node} sends proposals {number}: {proposals:?}"));
         let broker = self.broker_mut(node);
@@ -214,11 +214,7 @@ impl World {
         self.isr_answered(node, Err("timed out".to_owned()));
     }
 
-    fn isr_answered(
-        &mut self,
-        node: Node,
-        answers: Result<Vec<broker::replica::manager::IsrAnswer>, String>,
-    ) {
+    fn isr_answered(&mut self, node: Node, answers: Result<Vec<broker_replica::manager::IsrAnswer>, String>) {
         self.broker_mut(node).isr_number = 0;
         self.trace(|| format!("{node} proposals are answered: {answers:?}"));
         let answered = answers.is_ok();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use broker::replica::state::Role;
+use broker_replica::state::Role;
 use common::ids::*;
 use common::metadata::record::LeaderRecoveryState;
 

@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use broker::mirror::state::Token;
-use broker::replica::manager::IsrAnswer;
+use broker_mirroring::state::Token;
+use broker_replica::manager::IsrAnswer;
 use common::ids::*;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataRecord};
 use controller::control::activation;

@@ -1,11 +1,11 @@
 //! One replica on a broker: the product's state machine, a modelled log beside it, and those who wait.
 //! What the product's `replica::partition` does under its lock happens here within one event.
 
-use broker::log::AppendOrigin;
-use broker::replica::IsrProposalItem;
-use broker::replica::comparison::Comparison;
-use broker::replica::cut;
-use broker::replica::state::*;
+use broker_log::AppendOrigin;
+use broker_replica::IsrProposalItem;
+use broker_replica::comparison::Comparison;
+use broker_replica::cut;
+use broker_replica::state::*;
 use common::ids::*;
 use common::metadata::record::CutKind;
 use controller::control::mirror::propose::Proposal;

@@ -1,8 +1,8 @@
 //! What brokers ask of their controllers, decided by the product's `control` on the draft.
 
-use broker::mirror::state::ProposalError;
-use broker::replica::alter_partition::{self, IsrQueue};
-use broker::replica::manager::IsrAnswer;
+use broker_mirroring::state::ProposalError;
+use broker_replica::alter_partition::{self, IsrQueue};
+use broker_replica::manager::IsrAnswer;
 use common::ids::*;
 use common::metadata::features::known_levels;
 use common::metadata::record::Endpoint;
@@ -171,7 +171,7 @@ impl World {
         process: u32,
         broker_epoch: BrokerEpoch,
         number: u64,
-        items: Vec<broker::replica::IsrProposalItem>,
+        items: Vec<broker_replica::IsrProposalItem>,
     ) {
         let cluster = from.cluster;
         let it = &self.clusters[cluster];
@@ -266,6 +266,6 @@ pub fn take_answers(queue: &IsrQueue, answers: Result<Vec<IsrAnswer>, String>) -
 }
 
 pub struct IsrAnswered {
-    pub item: broker::replica::IsrProposalItem,
-    pub outcome: broker::replica::state::IsrOutcome,
+    pub item: broker_replica::IsrProposalItem,
+    pub outcome: broker_replica::state::IsrOutcome,
 }

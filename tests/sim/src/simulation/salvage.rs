@@ -1,6 +1,6 @@
 //! Salvage files and the undo of a failover: what the brokers do, and the two rules.
 
-use broker::mirror::state::{MirrorEvent, NotSaved, Token};
+use broker_mirroring::state::{MirrorEvent, NotSaved, Token};
 use common::ids::*;
 use common::metadata::MetadataImage;
 

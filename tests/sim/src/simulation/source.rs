@@ -1,13 +1,13 @@
 //! What a mirror asks its source: Metadata, then LastMirroredOffsets at the controllers, then offsets and
 //! epochs at the partition's leader. Between two stations anything may happen.
 
-use broker::log::{Agreement, AgreementSearch, LogRange, SearchStep};
-use broker::mirror::source::position::interpret;
-use broker::mirror::state::{
+use broker_log::{Agreement, AgreementSearch, LogRange, SearchStep};
+use broker_mirroring::source::position::interpret;
+use broker_mirroring::state::{
     Comparison, EpochEnd, LastMirrored, MirrorEvent, SourceBounds, SourceCheck, SourceFailure, SourceHistory,
     SourceLeader, SourcePosition, Token, shared_end,
 };
-use broker::replica::state::LeaderState;
+use broker_replica::state::LeaderState;
 use common::ids::*;
 use common::mirror_state::MirrorState;
 use controller::api::admin::last_mirrored_offsets::partition_answer;

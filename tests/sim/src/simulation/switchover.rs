@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
-use broker::log::AppendOrigin;
-use broker::replica::fence::admit;
+use broker_log::AppendOrigin;
+use broker_replica::fence::admit;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, Progress, Step};

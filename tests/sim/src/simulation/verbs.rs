@@ -90,7 +90,14 @@ impl World {
         self.check_sides();
         for cluster in 0..2 {
             self.decide(cluster, |image, now_ms| Some(fence::lift_expired(image, now_ms)));
-            self.decide(cluster, |image, now_ms| Some(pause_and_drill::resume_lapsed(image, now_ms)));
+            self.decide(cluster, |image, now_ms| {
+                let lapsed = pause_and_drill::lapsed(image, now_ms).next();
+                Some(
+                    lapsed
+                        .map(|mirror| pause_and_drill::end_by_timer(image, now_ms, mirror))
+                        .unwrap_or_default(),
+                )
+            });
         }
         if self.healing {
             return;

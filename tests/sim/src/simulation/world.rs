@@ -142,7 +142,7 @@ impl World {
         &mut self,
         node: Node,
         partition: usize,
-        checked: broker::invariant::check::Checked,
+        checked: broker_log::invariant::check::Checked,
     ) {
         if let (Err(violation), None) = (checked, self.mutation) {
             self.violate("rules.md#checked-in-production", || format!("{node}/{partition}: {violation}"));

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use broker_coordinator::At;
 use bytes::Bytes;
-use common::config::mirror::TRUE_OFFSETS_LEVEL;
 use common::metadata::MetadataImage;
 use protocol::ErrorCode;
 use protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
@@ -96,19 +95,9 @@ impl Moment {
 impl GroupShard {
     /// A new coordinator does not know when a client was last heard. If a client wrote the group's offsets last, it
     /// assumes that this was just now. Members that still run are heard soon.
-    ///
-    /// At a lower metadata level no record tells the writer, so each group that has had members counts. The record of
-    /// a share group does not show that: the mirror causes that record too.
     pub(in crate::group) fn uses_loaded(&self, soft: &mut AllMembers, at: &At<'_, Timer>) {
-        let is_writer_stored = at.image.metadata_level() >= TRUE_OFFSETS_LEVEL;
         for (id, group) in &self.groups {
-            let began = if is_writer_stored {
-                group.stored_use(at.image)
-            } else {
-                let had_members =
-                    group.classic.is_some() || group.consumer.is_some() || self.has_members(soft, id);
-                had_members.then_some(at.image.offset.0)
-            };
+            let began = group.stored_use(at.image);
             let used = began.map(|began| Use { began, ..Use::now(at) }).or_else(|| {
                 let is_restored = self.share_group(id).is_none() && self.has_members(soft, id);
                 is_restored.then(|| Use::unheard(at))

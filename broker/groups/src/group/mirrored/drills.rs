@@ -3,7 +3,6 @@
 
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::metadata::mirror_mode::DRILL_TESTS_LEVEL;
 use protocol::StrBytes;
 use uuid::Uuid;
 
@@ -36,7 +35,7 @@ impl GroupShard {
         let drill = image.mirrors.get(image.drilled_by(topic)?)?.mode.drill.as_ref()?.id;
         // An older group never gets the id, so any one of its offsets tells.
         let earlier = self.group(group).and_then(|group| group.creating_drills().next());
-        (image.metadata_level() >= DRILL_TESTS_LEVEL && earlier.is_none_or(|id| id == drill)).then_some(drill)
+        earlier.is_none_or(|id| id == drill).then_some(drill)
     }
 
     /// A topic counts as undone if it is a copy again, or if `will_be_undone` holds.

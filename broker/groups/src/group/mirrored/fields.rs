@@ -2,7 +2,6 @@
 //! mirror or a client wrote it, and since when clients use the group (ADR 79).
 
 use broker_coordinator::CoordinatorRecord;
-use common::config::mirror::TRUE_OFFSETS_LEVEL;
 use common::metadata::MetadataImage;
 use protocol::ErrorCode;
 use protocol::consumer_offsets::{ClientUse, OffsetValue};
@@ -21,16 +20,14 @@ pub(in crate::group) fn stored_fields(
     topic: &OffsetCommitRequestTopic,
     partition: &OffsetCommitRequestPartition,
 ) -> Result<OffsetValue, ErrorCode> {
-    let has_level = image.metadata_level() >= TRUE_OFFSETS_LEVEL;
     if is_marked(topic) {
-        // The sender has checked the metadata level, and its image may be newer than this one.
         let log_start =
             LogStart::find(&partition.unknown_tagged_fields).map_err(|_| ErrorCode::InvalidRequest)?;
         let log_start = log_start.map_or(0, |log_start| log_start.0);
-        let (is_copied, copied_stamp) = (has_level || log_start > 0, copied_stamp(topic, partition)?);
-        return Ok(OffsetValue { is_copied, log_start, copied_stamp, ..OffsetValue::default() });
+        let copied_stamp = copied_stamp(topic, partition)?;
+        return Ok(OffsetValue { is_copied: true, log_start, copied_stamp, ..OffsetValue::default() });
     }
-    let association = association_of_copy(image, &topic.name).filter(|_| has_level);
+    let association = association_of_copy(image, &topic.name);
     let client_use = association.zip(use_began).map(|(association, began)| ClientUse { association, began });
     Ok(OffsetValue { client_use, ..OffsetValue::default() })
 }

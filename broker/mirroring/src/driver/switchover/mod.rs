@@ -36,7 +36,7 @@ pub(super) async fn turn(
             Next::Propose(mut proposal) => {
                 // The check before the fence is the preview.
                 if let (Step::Ready, Some(Ok(plan))) = (operation.progress.step, &answers.way_back) {
-                    proposal.progress.plan = stored(image, of_switchover(operation, image, plan));
+                    proposal.progress.plan = Some(stored(of_switchover(operation, image, plan)));
                 }
                 return Turn::Propose(proposal);
             }

@@ -40,7 +40,7 @@ impl OffsetSync {
                     *position = Position::at(log_start, Default::default());
                 }
                 let Some(difference) = Difference::of(wanted, stored) else { continue };
-                let plan = difference.plan(copies, BelowStart::of(here.image, &group));
+                let plan = difference.plan(copies, BelowStart::of(&group));
                 let _ = here.write(&group, &plan.writes, false, BTreeMap::new()).await;
             }
         }

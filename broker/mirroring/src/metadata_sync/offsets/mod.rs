@@ -38,7 +38,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::config::mirror::{MirrorGroups, TRUE_OFFSETS_LEVEL};
+use common::config::mirror::MirrorGroups;
 use common::ids::{BrokerId, MetadataOffset, Offset};
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, Step};
@@ -120,8 +120,6 @@ pub struct Memory {
     next_search_ms: Option<i64>,
     /// The coordinators know that the source lacks these offsets.
     told_leftovers: Leftovers,
-    /// Of the last round.
-    metadata_level: i16,
     /// `Report::hurried` at the last round.
     hurried: usize,
 }
@@ -209,12 +207,6 @@ impl OffsetSync {
             memory.ledger.topics_changed(began_ms);
             memory.renewals.follow_topics(&before, &topics);
             memory.log_starts = LogStarts::default();
-        }
-        // At a lower level, the records did not say that the mirror wrote them.
-        let level = began_with.metadata_level();
-        if std::mem::replace(&mut memory.metadata_level, level) != level {
-            memory.ledger.topics_changed(began_ms);
-            memory.renewals = Renewals::default();
         }
         if memory.log_starts.needs_look(&topics, began_ms) {
             let copies = Box::pin(self.here(&began_with, &topics).copies(&self.client.mirror)).await;
@@ -361,12 +353,9 @@ impl OffsetSync {
                 let deleting = Box::pin(backup::delete_share_groups(here, &found, &memory.ledger));
                 let _ = tokio::time::timeout(SEARCH_PATIENCE, deleting).await;
             }
-            if here.image.metadata_level() >= TRUE_OFFSETS_LEVEL {
-                let telling =
-                    Box::pin(leftovers::tell_coordinators(here, &found, &mut memory.told_leftovers));
-                // The next search goes on with the rest.
-                let _ = tokio::time::timeout(SEARCH_PATIENCE, telling).await;
-            }
+            let telling = Box::pin(leftovers::tell_coordinators(here, &found, &mut memory.told_leftovers));
+            // The next search goes on with the rest.
+            let _ = tokio::time::timeout(SEARCH_PATIENCE, telling).await;
             self.differences.lock().of_groups = leftovers::reasons(here, &found, &deleted);
         }
         let took_ms = self.clock.steady_ms() - began_ms;
@@ -413,7 +402,7 @@ impl OffsetSync {
                     round.behind.entry(group.id.clone()).or_default().insert(topic.name.clone());
                 }
             }
-            let raised_to_log_start = memory.log_starts.mark(&mut source, BelowStart::of(&image, &group));
+            let raised_to_log_start = memory.log_starts.mark(&mut source, BelowStart::of(&group));
             if raised_to_log_start > 0 && !memory.log_starts.skips_records(&source) {
                 round.skip_nothing.insert(group.clone());
             }
@@ -501,7 +490,7 @@ impl OffsetSync {
     ) {
         let mut writes = Vec::with_capacity(differences.len());
         for (group, difference) in differences {
-            let plan = difference.plan(memory.barrier.copies(), BelowStart::of(here.image, &group));
+            let plan = difference.plan(memory.barrier.copies(), BelowStart::of(&group));
             let is_source_ahead = round.behind.contains_key(&group.id);
             writes.push(async move {
                 let written = here.write(&group, &plan.writes, is_source_ahead, BTreeMap::new()).await;

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use common::config::mirror::TRUE_OFFSETS_LEVEL;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
@@ -154,25 +153,16 @@ pub enum BelowStart {
     KeptWithLogStart,
     /// The leader of a share-partition passes over missing records by itself.
     Kept,
-    /// The metadata level allows no record with both numbers.
-    Raised,
 }
 
 impl BelowStart {
-    pub fn of(image: &MetadataImage, group: &Group) -> BelowStart {
-        match group.is_share {
-            true => BelowStart::Kept,
-            false if image.metadata_level() >= TRUE_OFFSETS_LEVEL => BelowStart::KeptWithLogStart,
-            false => BelowStart::Raised,
-        }
+    pub fn of(group: &Group) -> BelowStart {
+        if group.is_share { BelowStart::Kept } else { BelowStart::KeptWithLogStart }
     }
 
     pub fn apply(self, position: &mut Position, log_start: Offset) {
         position.log_start =
             (self == BelowStart::KeptWithLogStart && position.offset < log_start).then_some(log_start);
-        if self == BelowStart::Raised {
-            position.offset = position.offset.max(log_start);
-        }
     }
 }
 

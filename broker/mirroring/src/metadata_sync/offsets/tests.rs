@@ -14,7 +14,7 @@ use super::barrier::{Barrier, Copies, CopyBounds, Ends, Verdict};
 use super::coordinators::{Told, believe};
 use super::here::mark;
 use super::log_starts::LogStarts;
-use super::plan::BelowStart::{Kept, KeptWithLogStart, Raised};
+use super::plan::BelowStart::{Kept, KeptWithLogStart};
 use super::plan::{Difference, Group, Plan, Position, Positions, Topics, requests};
 use super::renewals::Renewals;
 use super::report::{Cause, Report, Round};
@@ -91,9 +91,7 @@ fn a_written_offset_is_never_above_the_sources_and_a_consumer_gets_one_in_the_lo
         let [source, start, more] = [0, 1, 2].map(|digit| number / 6_i64.pow(digit) % 6);
         let (copies, kept) = (Copies::from([(INPUT, bounds(start, start + more))]), source.min(start + more));
         let above = (source < start).then_some(Offset(start));
-        for (rule, offset, log_start) in
-            [(KeptWithLogStart, kept, above), (Kept, kept, None), (Raised, kept.max(start), None)]
-        {
+        for (rule, offset, log_start) in [(KeptWithLogStart, kept, above), (Kept, kept, None)] {
             let plan = Difference::of(at(source), at(99)).unwrap().plan(&copies, rule);
             assert_eq!((written(&plan), plan.writes[0].1.log_start), (Some(offset), log_start), "{rule:?}");
             assert_eq!(plan.raised_to_log_start, usize::from(source < start));

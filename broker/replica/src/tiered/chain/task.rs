@@ -9,7 +9,7 @@ use broker_tier::marks::batch_mark;
 use broker_tier::ownership::OwnerProblem;
 use common::ids::{LeaderEpoch, Offset};
 use common::metadata::MetadataImage;
-use common::metadata::tier::{ChainChange, HELD_LEVEL, Run, TierChange, WIPES_LEVEL};
+use common::metadata::tier::{ChainChange, HELD_LEVEL, Run, TierChange};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -141,10 +141,8 @@ impl ChainTask {
         let is_unreadable = chain.is_some_and(|chain| {
             verdict.rejects(&chain.tier) || distrusted.as_ref().is_some_and(|spot| spot.is_in(&chain.tier))
         });
-        let is_uncounted = chain.is_some_and(|chain| match chain.counts {
-            Some(counts) => counts.keys.is_none() && self.counts_keys(&image),
-            None => image.metadata_level() >= WIPES_LEVEL,
-        });
+        let is_uncounted = chain
+            .is_some_and(|chain| chain.counts.is_none_or(|it| it.keys.is_none() && self.counts_keys(&image)));
         let seen = LeaderLog {
             log_start: log.log_start_offset(),
             high_watermark: inner.state.high_watermark().clamp(log.log_start_offset(), end),

@@ -10,7 +10,7 @@ use broker_tier::chains::{CHAIN_EPOCH, counting};
 use broker_tier::format::{BuiltObject, ObjectBuilder};
 use broker_tier::marks::mark_of;
 use common::ids::Offset;
-use common::metadata::tier::{ChainChange, ChainCommit, RecordCounts, Run, WIPES_LEVEL};
+use common::metadata::tier::{ChainChange, ChainCommit, RecordCounts, Run};
 use common::process::fault;
 use tokio::time::sleep;
 use tracing::info;
@@ -124,7 +124,7 @@ impl ChainTask {
             mark: None,
             bytes: 0,
             objects: 0,
-            counts: (image.metadata_level() >= WIPES_LEVEL).then(RecordCounts::default),
+            counts: Some(RecordCounts::default()),
         };
         let (keys, earlier) = match counted {
             _ if !self.counts_keys(&image) => (None, None),

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::BrokerId;
-use common::metadata::mirror_mode::DRILL_TESTS_LEVEL;
 use common::names::drill_topic;
 use common::process::fault;
 use common::words::refusal;
@@ -101,9 +100,6 @@ struct Client<'a> {
 
 impl Client<'_> {
     async fn test(&self) -> Result<(), Stop> {
-        if self.broker.metadata.image().metadata_level() < DRILL_TESTS_LEVEL {
-            return Err(Stop::NotTested(format!("it needs metadata level {DRILL_TESTS_LEVEL}")));
-        }
         let began = Instant::now();
         for step in [Step::CreateTopic, Step::CommitAsMember, Step::AbortTransaction, Step::SeeAbort] {
             while let Err(stop) = self.take(step).await {

@@ -67,7 +67,7 @@ async fn all_parts(
     drill.cluster_id = text(&*broker.node.cluster_id);
     if drill.refused_clients.is_some() {
         // Nodes and administrators are no applications, and need no test.
-        let privileged = crate::own_rights::privileged_users(&broker.config.current());
+        let privileged = broker_metadata::own_rights::privileged_users(&broker.config.current());
         let users = call.image.scram.iter().map(|(_, user, _)| &**user);
         add_users(&mut drill.logins, users.filter(|user| privileged.iter().all(|it| it.as_str() != *user)));
     }

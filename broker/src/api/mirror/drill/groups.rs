@@ -13,8 +13,8 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use crate::api::BrokerContext;
-use crate::mirror::metadata_sync::offsets::node::{Node, check};
-use crate::mirror::source::{SourceClient, sight};
+use broker_mirroring::metadata_sync::offsets::node::{Node, check};
+use broker_mirroring::source::{SourceClient, sight};
 
 /// For each broker. Further groups stay, because no preview and no report would name them.
 pub const MOST_GROUPS: usize = 1_000;

@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use crate::api::BrokerContext;
-use crate::metadata::lifecycle::is_unfenced;
+use broker_metadata::lifecycle::is_unfenced;
 
 /// Ends when the broker stops.
 pub async fn keep_following(broker: Arc<BrokerContext>) {

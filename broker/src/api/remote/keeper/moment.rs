@@ -16,7 +16,7 @@ use tracing::debug;
 
 use crate::api::BrokerContext;
 use crate::api::remote::assist_restore::{ask, id_of};
-use crate::tier::moment::{
+use broker_tier::moment::{
     Moment, Note, Observed, Patience, Progress, Saved, end_at, history, in_snapshot, saved_partitions,
 };
 

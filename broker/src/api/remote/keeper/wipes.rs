@@ -10,13 +10,13 @@ use kagami_mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use tracing::{debug, warn};
 
 use crate::api::BrokerContext;
-use crate::tier::objects::Objects;
-use crate::tier::points::catalog::is_listed;
-use crate::tier::points::format::{PointName, Summary};
-use crate::tier::points::reading::{self, ReadError, StoredPoint};
-use crate::tier::points::wipes::early::Survey;
-use crate::tier::points::wipes::{Cause, Comparison, Loss, Watch};
-use crate::tier::store::Store;
+use broker_tier::objects::Objects;
+use broker_tier::points::catalog::is_listed;
+use broker_tier::points::format::{PointName, Summary};
+use broker_tier::points::reading::{self, ReadError, StoredPoint};
+use broker_tier::points::wipes::early::Survey;
+use broker_tier::points::wipes::{Cause, Comparison, Loss, Watch};
+use broker_tier::store::Store;
 
 /// The search for a point with a watch passes over so many that are unreadable or have none.
 const MOST_PASSED: usize = 100;

@@ -14,9 +14,9 @@ use protocol::{ApiKey, ErrorCode, StrBytes};
 
 use super::cluster::*;
 use crate::api::{delete_records, describe_log_dirs, describe_producers, list_offsets, testing};
-use crate::log::AppendOrigin;
-use crate::log::testing::{CLAIMED_MS, bomb};
-use crate::replica::AppendOptions;
+use broker_log::AppendOrigin;
+use broker_log::testing::{CLAIMED_MS, bomb};
+use broker_replica::AppendOptions;
 
 fn topic() -> TopicName {
     TopicName(StrBytes::from_static_str(TOPIC))
@@ -195,6 +195,6 @@ async fn a_wait_ends_at_its_deadline_and_leaves_nothing_behind() {
     let appended = cluster.produce(1, 1, -1).expect("append");
     let deadline = tokio::time::Instant::now() + Duration::from_millis(20);
     let waited = cluster.broker(1).replicas.wait_replicated(vec![appended.waiting()], deadline).await;
-    assert_eq!(waited, vec![Err(crate::replica::WaitFailure::TimedOut)]);
+    assert_eq!(waited, vec![Err(broker_replica::WaitFailure::TimedOut)]);
     assert!(!cluster.partition(1, 0).has_waiting_produce());
 }

@@ -10,10 +10,10 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::{BrokerContext, testing};
-use crate::replica::ReplicaManager;
-pub use crate::replica::testing::*;
+use broker_replica::ReplicaManager;
+pub use broker_replica::testing::*;
 
-pub type Cluster = crate::replica::testing::Cluster<BrokerContext>;
+pub type Cluster = broker_replica::testing::Cluster<BrokerContext>;
 
 impl Server for BrokerContext {
     fn start(

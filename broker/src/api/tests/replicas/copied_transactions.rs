@@ -6,7 +6,7 @@ use common::metadata::record::CutKind;
 use protocol::record_batch::{BatchBuilder, EndTxnMarker};
 
 use super::cluster::*;
-use crate::replica::cut::owed_markers;
+use broker_replica::cut::owed_markers;
 
 /// Producer 7 has committed once, under coordinator epoch 9. Its next transaction is open from offset 2 on.
 fn stop_with_open_transaction(cluster: &Cluster) {

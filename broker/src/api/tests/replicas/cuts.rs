@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use super::cluster::*;
-use crate::replica::*;
+use broker_replica::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cut_is_applied_by_every_replica_before_it_goes_on() {

@@ -4,8 +4,8 @@ use common::ids::Offset;
 
 use super::cluster::*;
 use super::fetching::{fetch, fetch_request, summary};
-use crate::log::testing::Bucket;
-use crate::replica::ReadFailure;
+use broker_log::testing::Bucket;
+use broker_replica::ReadFailure;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fetch_waits_for_evicted_records_and_other_readers_hear_not_now() {

@@ -16,13 +16,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::*;
 use super::fetching::{fetch, fetch_request, summary};
-use crate::log::AppendOrigin;
-use crate::replica::commit_parts::{Gather, OpenPart};
-use crate::replica::list_offset::{ListLimits, OffsetQuery};
-use crate::replica::permits::{Intent, Marker, Permit, Producer, TransactionStep};
-use crate::replica::read::Isolation;
-use crate::replica::state::CopyReport;
-use crate::replica::{AppendOptions, WaitFailure};
+use broker_log::AppendOrigin;
+use broker_replica::commit_parts::{Gather, OpenPart};
+use broker_replica::list_offset::{ListLimits, OffsetQuery};
+use broker_replica::permits::{Intent, Marker, Permit, Producer, TransactionStep};
+use broker_replica::read::Isolation;
+use broker_replica::state::CopyReport;
+use broker_replica::{AppendOptions, WaitFailure};
 
 pub(super) fn hold(cluster: &Cluster, mode: SyncMode, timeout_ms: i32) -> Arc<SyncHold> {
     let held = HeldTopic::named(cluster.image().offset.next(), 1);

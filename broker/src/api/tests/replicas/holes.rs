@@ -5,14 +5,14 @@ use std::os::unix::fs::FileExt as _;
 use common::ids::Offset;
 
 use super::cluster::*;
-use crate::log::refill::MissedCleaning;
-use crate::replica::Partition;
+use broker_log::refill::MissedCleaning;
+use broker_replica::Partition;
 
 /// Changes the last byte of the batch.
 fn rot(partition: &Partition, offset: i64) {
     let log = partition.shared_log();
     let slice = log.read().read(Offset(offset), 1, Offset(i64::MAX), true).unwrap().unwrap();
-    let crate::log::SlicePlace::File { file, position } = slice.place else { panic!("it is on the disk") };
+    let broker_log::SlicePlace::File { file, position } = slice.place else { panic!("it is on the disk") };
     file.write_all_at(&[0xee], position + slice.length as u64 - 1).unwrap();
     log.write().pretend_hole(Offset(offset));
 }

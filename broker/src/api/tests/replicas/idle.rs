@@ -6,9 +6,9 @@ use common::ids::Offset;
 use tokio::time::{sleep, timeout};
 
 use super::cluster::*;
-use crate::replica::ReplicaManager;
-use crate::replica::list_offset::{ListLimits, OffsetQuery};
-use crate::replica::read::Isolation;
+use broker_replica::ReplicaManager;
+use broker_replica::list_offset::{ListLimits, OffsetQuery};
+use broker_replica::read::Isolation;
 
 async fn eventually(what: &str, is_so: impl Fn() -> bool) {
     let waiting = async {

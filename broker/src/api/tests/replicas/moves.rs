@@ -5,7 +5,7 @@ use std::sync::Arc;
 use common::ids::DirectoryId;
 
 use super::cluster::*;
-use crate::log::LogDirectory;
+use broker_log::LogDirectory;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_moves_while_it_serves_and_no_more_once_the_broker_stops() {

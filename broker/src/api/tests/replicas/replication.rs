@@ -1,8 +1,8 @@
 //! Leaders and followers.
 
 use super::cluster::*;
-use crate::replica::fetcher::fetch_state::{DivergingEpoch, LeaderAnswer};
-use crate::replica::*;
+use broker_replica::fetcher::fetch_state::{DivergingEpoch, LeaderAnswer};
+use broker_replica::*;
 use common::ids::*;
 use common::metadata::record::{LeaderRecoveryState, PartitionChange};
 use protocol::ErrorCode;
@@ -127,7 +127,7 @@ async fn an_append_under_another_epoch_is_refused() {
     let append = |epoch: i32| {
         let options = AppendOptions {
             acks: 1,
-            origin: crate::log::AppendOrigin::Coordinator,
+            origin: broker_log::AppendOrigin::Coordinator,
             expected_leader_epoch: Some(LeaderEpoch(epoch)),
         };
         let appended = cluster.broker(1).replicas.append(id(0), &mut batch(1), options);

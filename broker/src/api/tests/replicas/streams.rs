@@ -18,9 +18,9 @@ use super::cluster::*;
 use super::fetching::{fetch, fetch_request, summary};
 use super::holds::{confirm, hold};
 use crate::api::testing::call;
-use crate::replica::fetch::{FetchParams, SessionMetadata};
-use crate::replica::fetch_session::{FetchPartition, FetchReader, PartitionKey};
-use crate::replica::read::Isolation;
+use broker_replica::fetch::{FetchParams, SessionMetadata};
+use broker_replica::fetch_session::{FetchPartition, FetchReader, PartitionKey};
+use broker_replica::read::Isolation;
 
 /// For one batch of partition 0, under leader epoch 0.
 fn streamed(session: (i32, i32), offset: Option<i64>, spacing: Duration) -> FetchRequest {

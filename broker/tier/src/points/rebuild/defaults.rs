@@ -19,7 +19,6 @@ use common::metadata::record::{ConfigResource, ConfigResourceType};
 const RESOURCE: &str = "defaults";
 /// The same for the defaults that decide which writes a topic takes. Only a restore into Kafka reads them.
 const WRITE_RESOURCE: &str = "write-defaults";
-const WRITE_DEFAULTS_LEVEL: i16 = 7;
 const POLICY: &str = "cleanup.policy";
 const RETENTION_MS: &str = "retention.ms";
 
@@ -28,9 +27,7 @@ pub fn save(snapshot: &mut MetadataImage, defaults: &[ConfigMap]) {
     let resource =
         |name: &str| ConfigResource { resource_type: ConfigResourceType::Broker, name: name.into() };
     snapshot.configs.insert(resource(RESOURCE), Arc::new(keeping_most(defaults)));
-    if snapshot.metadata_level() >= WRITE_DEFAULTS_LEVEL {
-        snapshot.configs.insert(resource(WRITE_RESOURCE), Arc::new(shared_for_writes(defaults)));
-    }
+    snapshot.configs.insert(resource(WRITE_RESOURCE), Arc::new(shared_for_writes(defaults)));
 }
 
 /// A copy leaves a key unset only if each broker has the source's value as its default.

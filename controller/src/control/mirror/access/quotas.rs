@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::config::mirror::quotas::{INCLUDE, QuotaFilter, copies_quotas};
-use common::metadata::access::{ACCESS_LEVEL, AccessChanges, SourceQuota};
+use common::metadata::access::{AccessChanges, SourceQuota};
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
@@ -31,7 +31,7 @@ pub fn sync(
     let mut topics = image.topics.by_id.values().filter_map(|topic| topic.mirror.as_ref());
     let copies = topics.any(|topic| &*topic.mirror == mirror && !topic.removed);
     let values = image.config(ConfigResourceType::Mirror, mirror);
-    let Some(values) = values.filter(|_| copies && image.metadata_level() >= ACCESS_LEVEL) else {
+    let Some(values) = values.filter(|_| copies) else {
         return refuse(ErrorCode::InvalidRequest, format!("mirror '{mirror}' copies no topic"));
     };
     let news = changes.gaps.clone().filter(|gaps| *gaps != *image.access.gaps(mirror));
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn a_copied_quota_is_the_mirrors_until_an_operator_sets_it_or_deletes_the_mirror() {
         let mut image = with_brokers(&[1]);
-        image.features.insert(METADATA_FEATURE.to_owned(), ACCESS_LEVEL);
+        image.features.insert(METADATA_FEATURE.to_owned(), FLOOR_LEVEL);
         add_mirror(&mut image, "dr", None);
         set_config(&mut image, ConfigResourceType::Mirror, "dr", INCLUDE, Some("*"));
         add_topic(&mut image, "t", topic_id(1), vec![registration(&[1], &[1], Some(1))]);

@@ -273,8 +273,6 @@ pub(super) fn name_staying(
     });
     plan.reasons = [staying, plan.reasons].concat();
     let left_out = plan.left_out;
-    switchover.progress.plan = stored(image, plan).map(|mut plan| {
-        plan.left_out = plan.left_out.saturating_add(left_out);
-        plan
-    });
+    let plan = switchover.progress.plan.insert(stored(plan));
+    plan.left_out = plan.left_out.saturating_add(left_out);
 }

@@ -35,7 +35,7 @@ mod to_kafka;
 #[cfg(test)]
 mod to_kafka_tests;
 
-use common::metadata::operations::{Kind, MirrorOperation, STORED_OPERATIONS_LEVEL, State, Step};
+use common::metadata::operations::{Kind, MirrorOperation, State, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::operation::settled;
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
@@ -89,9 +89,6 @@ pub fn start_claimed(
     }
     request::complete(image, &mut operation);
     require_rights(image, &operation, may)?;
-    if kind.must_be_stored() {
-        require_level(image)?;
-    }
     operation.progress.role_change = role::change::of_switchover(image, &operation);
     detachment::require_allowed(image, &operation)?;
     require_fitting_mode(image, known(image, &operation.mirror)?, &operation)?;
@@ -108,7 +105,7 @@ pub fn start_claimed(
         changes.extend(source_fence::withdraw(image, &operation, &asker_of(&operation), deciding.wall_ms)?);
         history::renumber(image, &mut changes);
     }
-    let room = require_level(image).and_then(|()| limits::require(image, &operation));
+    let room = limits::require(image, &operation);
     if kind.must_be_stored() {
         room.clone()?;
     }
@@ -136,17 +133,6 @@ pub fn start_claimed(
         operation.progress.reason.get_or_insert(warning.described());
     }
     Ok(ControllerResult::new(records, operation))
-}
-
-fn require_level(image: &MetadataImage) -> Result<(), ControlError> {
-    if image.metadata_level() < STORED_OPERATIONS_LEVEL {
-        let why = format!(
-            "this operation needs metadata level {STORED_OPERATIONS_LEVEL}. When all nodes run the new version, run \
-             `kagami quorum upgrade`"
-        );
-        return refuse(ErrorCode::UnsupportedVersion, why);
-    }
-    Ok(())
 }
 
 /// A driver that has missed a step, or the end, changes nothing.

@@ -42,10 +42,6 @@ pub fn find(image: &MetadataImage, id: Uuid) -> Option<MirrorOperation> {
 pub fn store(image: &MetadataImage, operation: &mut MirrorOperation, wall_ms: i64) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     operation.revision = image.offset.next().0;
-    if !role::keeps_roles(image) {
-        // The source of a switchover has read it from a copy at a higher level.
-        operation.progress.role_change = Default::default();
-    }
     operation.progress.sync = claim_of_operation(image, operation, operation.progress.state);
     if !operation.is_running() {
         operation.ended_ms = Some(wall_ms);

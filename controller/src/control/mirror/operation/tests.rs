@@ -266,8 +266,7 @@ fn a_reverse_mirror_inherits_only_what_the_caller_could_have_set() {
 
     let mut image = mirrored(4);
     add_mirror(&mut image, "back", Some("copy"));
-    let mut records =
-        Vec::from_iter(crate::control::mirror::topics::pause_and_drill::of_reverse_mirror(&image, "back"));
+    let mut records = vec![crate::control::mirror::topics::pause_and_drill::of_reverse_mirror("back")];
     let acl = Acl::allow("User:ops", Operation::Create, Resource::Mirror("back"));
     records.push(MetadataRecord::Acl { acl, origin: Origin::operator() });
     replay(&mut image, records);

@@ -4,7 +4,6 @@
 use std::collections::HashSet;
 
 use common::metadata::commands::Effect;
-use common::metadata::deleted_here::CARRY_OVER_LEVEL;
 use common::metadata::operations::{MirrorOperation, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::operation::to_kafka;
@@ -22,13 +21,6 @@ use crate::control::result::{ControlError, refuse};
 
 fn validate(image: &MetadataImage, operation: &MirrorOperation) -> Result<(), Refusal> {
     switchover::validate_options(operation)?;
-    if operation.consent.carry_deletions_and_acls && image.metadata_level() < CARRY_OVER_LEVEL {
-        let why = format!(
-            "carrying over deletions and ACLs needs metadata level {CARRY_OVER_LEVEL}. When all nodes run the new \
-             version, run `kagami quorum upgrade`"
-        );
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, why));
-    }
     for asked in &operation.topics {
         let Some(topic) = image.topic(asked.name.as_str()).filter(|topic| topic.id.0 == asked.topic_id)
         else {
@@ -86,7 +78,7 @@ pub(super) fn of_step(
             effect: Effect::Plain,
             remark: ", to Apache Kafka",
         };
-        records.extend(history::accepted(image, &asker_of(operation), deciding.wall_ms, &change));
+        records.push(history::accepted(image, &asker_of(operation), deciding.wall_ms, &change));
     }
     Ok(records)
 }

@@ -2,7 +2,7 @@
 //! detached mirror only reads its source, so it refuses switchovers and failbacks to Apache Kafka (ADR 123).
 
 use common::config::mirror::synchronous::{configs_for_off, mode_of};
-use common::metadata::detachment::{DETACHMENT_LEVEL, Detachment};
+use common::metadata::detachment::Detachment;
 use common::metadata::fences::FenceStage;
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::operations::{Kind, MirrorOperation};
@@ -33,18 +33,6 @@ pub fn require_allowed(image: &MetadataImage, operation: &MirrorOperation) -> Re
         return Err(Reason::new(ReasonCode::Detached, why).into());
     }
     Ok(())
-}
-
-/// Below this level the active controller may be an older program, which would ignore the option.
-pub fn require_level(image: &MetadataImage) -> Result<(), ControlError> {
-    if image.metadata_level() >= DETACHMENT_LEVEL {
-        return Ok(());
-    }
-    let why = format!(
-        "detaching needs metadata level {DETACHMENT_LEVEL}. When all nodes run the new version, run `kagami quorum \
-         upgrade`"
-    );
-    refuse(ErrorCode::UnsupportedVersion, why)
 }
 
 /// A detached mirror could no longer take back what it has asked of its source.
@@ -83,7 +71,6 @@ pub fn detach(
     mirror: &str,
     failover: &[MetadataRecord],
 ) -> Result<Option<MetadataRecord>, Refusal> {
-    require_level(image)?;
     if image.is_detached(mirror) {
         return Ok(None);
     }

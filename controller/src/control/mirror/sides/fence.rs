@@ -126,7 +126,6 @@ fn outdated<T>(why: &str) -> Result<T, ControlError> {
 }
 
 fn validate(image: &MetadataImage, request: &AlterFenceRequest) -> Result<(), ControlError> {
-    history::require_level(image, "a switchover")?;
     validate_mirror_name(Some(request.mirror_name.as_str()))?;
     let is_odd = |name: &StrBytes| name.len() > LONGEST_NAME || name.contains(char::is_control);
     if is_odd(&request.peer_name) || is_odd(&request.peer_cluster_id) {

@@ -40,7 +40,7 @@ pub fn alter_role(
     let mut records = Vec::from_iter(record);
     if request.action == RoleAction::Overrule && !records.is_empty() {
         let (mirror, detail) = (response.answer.mirror_name.as_str(), "makes this cluster production again");
-        records.extend(history::done(image, asker, wall_ms, mirror, "overrule", detail));
+        records.push(history::done(image, asker, wall_ms, mirror, "overrule", detail));
         records.extend(resume_idle_mirrors(image, request, asker, wall_ms)?);
         history::renumber(image, &mut records);
     }

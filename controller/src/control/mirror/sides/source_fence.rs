@@ -9,7 +9,6 @@ use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::words::count;
 use kagami_mirror::sides::borrowed_configs::give_back;
-use kagami_mirror::sides::role::keeps_roles;
 use kagami_mirror::sides::source_fence::{due_at_kafka, order, receiving};
 use protocol::mirror::borrowed::{BorrowAction, BorrowChange};
 use protocol::mirror::{AlterSiteRoleRequest, AlterSiteRoleResponse, ControlMirrorRequest};
@@ -30,7 +29,7 @@ pub fn at_source(
     wall_ms: i64,
     response: &mut AlterSiteRoleResponse,
 ) -> Result<Vec<MetadataRecord>, ControlError> {
-    let Some(asked) = request.fence.as_ref().filter(|_| keeps_roles(image) && !request.validate_only) else {
+    let Some(asked) = request.fence.as_ref().filter(|_| !request.validate_only) else {
         return Ok(Vec::new());
     };
     let (mut records, answer) = receiving::judge(image, (request, asked), may, wall_ms)
@@ -39,7 +38,7 @@ pub fn at_source(
         let detail =
             format!("topics fenced for cluster {}: {}", request.peer_cluster_id.as_str(), answer.fenced);
         let mirror = response.answer.mirror_name.as_str();
-        records.extend(history::done(image, asker, wall_ms, mirror, "fence-source", detail));
+        records.push(history::done(image, asker, wall_ms, mirror, "fence-source", detail));
     }
     response.fence = Some(answer);
     Ok(records)
@@ -64,7 +63,7 @@ pub fn withdraw(
     // The entry must not be mistaken for that of the operation, which has its own result.
     let asker = Asker { note: Default::default(), ..asker.clone() };
     let detail = format!("withdrew the pending fence of {}", count(topics.len(), "topic"));
-    records.extend(history::done(image, &asker, wall_ms, mirror, "fence-source", detail));
+    records.push(history::done(image, &asker, wall_ms, mirror, "fence-source", detail));
     Ok(records)
 }
 

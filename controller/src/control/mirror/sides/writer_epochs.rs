@@ -6,19 +6,15 @@ use std::collections::{BTreeMap, HashSet};
 use common::ids::{Association, TopicId};
 use common::metadata::fences::FenceStage;
 use common::metadata::record::CutKind;
-use common::metadata::writer_epochs::{WRITER_EPOCHS_LEVEL, WriterChain};
+use common::metadata::writer_epochs::WriterChain;
 use common::metadata::{MetadataImage, MetadataRecord};
 
 /// What a broker has read at the source of each association.
 pub type SourceChains = BTreeMap<(TopicId, Association), WriterChain>;
 
-fn keeps_chains(image: &MetadataImage) -> bool {
-    image.metadata_level() >= WRITER_EPOCHS_LEVEL
-}
-
 /// A topic takes its source's chain in the `batch` with its last PREPARING cut, and follows that chain from then on.
 pub fn adopted(image: &MetadataImage, batch: &[MetadataRecord], chains: SourceChains) -> Vec<MetadataRecord> {
-    if chains.is_empty() || !keeps_chains(image) {
+    if chains.is_empty() {
         return Vec::new();
     }
     let cut_now = batch.iter().filter_map(|record| match record {
@@ -44,7 +40,7 @@ pub fn adopted(image: &MetadataImage, batch: &[MetadataRecord], chains: SourceCh
 
 /// A permanent fence is lifted although the copy may have taken over.
 pub fn reopened(image: &MetadataImage, topics: &[TopicId]) -> Vec<MetadataRecord> {
-    let topics = topics.iter().filter(|_| keeps_chains(image)).filter_map(|id| image.topic_by_id(*id));
+    let topics = topics.iter().filter_map(|id| image.topic_by_id(*id));
     let records = topics.map(|topic| MetadataRecord::WriterChain {
         topic_id: topic.id,
         chain: image.continued_here(image.writer_chain(topic), image.offset.next()),
@@ -53,6 +49,6 @@ pub fn reopened(image: &MetadataImage, topics: &[TopicId]) -> Vec<MetadataRecord
 }
 
 /// The part of the log that a restore or a recovery gave up may have had a change of sides.
-pub fn forgotten(image: &MetadataImage) -> Option<MetadataRecord> {
-    keeps_chains(image).then(|| MetadataRecord::ForgetWriterChains { since: image.offset.next() })
+pub fn forgotten(image: &MetadataImage) -> MetadataRecord {
+    MetadataRecord::ForgetWriterChains { since: image.offset.next() }
 }

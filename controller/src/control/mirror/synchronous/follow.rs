@@ -13,7 +13,7 @@ use common::metadata::witness::Term;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC};
 use common::names::OFFSETS_TOPIC;
-use kagami_mirror::sides::covered_topics::{COVERAGE_LEVEL, patterns_of_request};
+use kagami_mirror::sides::covered_topics::patterns_of_request;
 
 use super::hold::pruned;
 use super::request::{Proof, renewed, wanted_topics};
@@ -140,7 +140,6 @@ impl<'a> Touched<'a> {
             _ => {}
         }
         if let R::RemoveTopic { topic_id } = record
-            && image.metadata_level() >= COVERAGE_LEVEL
             && let Some((mirror, _)) = asked_for(image, *topic_id)
         {
             self.of(mirror).deletes_topic = true;

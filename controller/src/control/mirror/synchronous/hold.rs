@@ -7,14 +7,12 @@ use std::sync::Arc;
 use common::config::mirror::synchronous::SHORTEST_TIMEOUT_MS;
 use common::ids::TopicId;
 use common::metadata::image::TopicImage;
-use common::metadata::synchronous::{
-    HeldPatterns, HeldTopic, HoldCause, Lift, SYNCHRONOUS_LEVEL, SyncHold, SyncMode,
-};
+use common::metadata::synchronous::{HeldPatterns, HeldTopic, HoldCause, Lift, SyncHold, SyncMode};
 use common::metadata::witness::Agreement;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::names::MIRROR_COMMITS_PREFIX;
 use common::security::acl::{Operation, Resource};
-use kagami_mirror::sides::covered_topics::{COVERAGE_LEVEL, Holding};
+use kagami_mirror::sides::covered_topics::Holding;
 use kagami_mirror::sides::role::exchange::{overruled_in_advance, refusal_to_unsync};
 use kagami_mirror::synchronous::status::described_hold;
 use kagami_mirror::synchronous::witness::manual::Claimed;
@@ -77,13 +75,6 @@ pub fn alter_claimed_hold(
     claimed: Claimed,
 ) -> Decided {
     validate_mirror_name(Some(request.mirror_name.as_str()))?;
-    if image.metadata_level() < SYNCHRONOUS_LEVEL {
-        let why = format!(
-            "a source waits for a copy only from metadata level {SYNCHRONOUS_LEVEL} on. When all its nodes run the new \
-             version, run `kagami quorum upgrade` there"
-        );
-        return refuse(ErrorCode::UnsupportedVersion, why);
-    }
     let call = HoldCall { image, request, may };
     let mut decided = match request.action {
         HoldAction::Look => call.look(),
@@ -278,7 +269,7 @@ impl HoldCall<'_> {
         unlifted: Option<&SyncHold>,
         asker: &Asker,
     ) -> Result<Option<HeldPatterns>, ControlError> {
-        let may_have = wanted.mode == SyncMode::Strict && self.image.metadata_level() >= COVERAGE_LEVEL;
+        let may_have = wanted.mode == SyncMode::Strict;
         let Some(patterns) = wanted.patterns.as_ref().filter(|_| may_have) else { return Ok(None) };
         if Holding::of(patterns).is_none() {
             return invalid("the patterns of the request are too long, or are no regular expressions");
@@ -311,12 +302,9 @@ impl HoldCall<'_> {
                 .zip(self.image.topic_by_id(id))
                 .is_some_and(|(holding, topic)| holding.fits(topic))
         };
-        let has_level = self.image.metadata_level() >= COVERAGE_LEVEL;
         let staying = old.topics.iter().filter_map(|(id, held)| {
             let cause = match held.cause {
-                _ if failed_over.contains(id) && deleted.contains(id) && has_level => {
-                    HoldCause::DeletedAtCopy
-                }
+                _ if failed_over.contains(id) && deleted.contains(id) => HoldCause::DeletedAtCopy,
                 _ if failed_over.contains(id) => HoldCause::Named,
                 HoldCause::Fits if !declined.contains(id) && still_fits(*id) => HoldCause::Fits,
                 _ => return None,

@@ -8,7 +8,7 @@ use common::ids::TopicId;
 use common::metadata::synchronous::{HeldPatterns, HeldTopic, HoldCause, SyncHold};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
-use kagami_mirror::sides::covered_topics::{COVERAGE_LEVEL, Holding};
+use kagami_mirror::sides::covered_topics::Holding;
 use protocol::mirror::AlterSyncHoldResponse;
 use protocol::mirror::synchronous::PatternState;
 
@@ -59,7 +59,7 @@ pub fn tell_pattern_state(
     settings: &ControlSettings,
     answer: &mut AlterSyncHoldResponse,
 ) {
-    if let Some(described) = answer.hold.as_mut().filter(|_| image.metadata_level() >= COVERAGE_LEVEL)
+    if let Some(described) = answer.hold.as_mut()
         && let Some(hold) = image.sync_hold(&described.copy_cluster_id, &described.mirror_name)
     {
         described.pattern_state = match &hold.patterns {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use common::config::mirror::synchronous::SyncSettings;
 use common::metadata::image::TopicImage;
-use common::metadata::synchronous::{InSync, SYNCHRONOUS_LEVEL, SyncMode, SyncRequest};
-use common::metadata::witness::{HANDOVER_LEVEL, Offer, Term};
+use common::metadata::synchronous::{InSync, SyncMode, SyncRequest};
+use common::metadata::witness::{Offer, Term};
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::sides::covered_topics::patterns_of_request;
 use kagami_mirror::synchronous::copies;
@@ -80,8 +80,7 @@ pub(super) fn renewed(
     let witness = next_period.offer(image, mirror, &request, ends_proof);
     // W1: a proof and its sync period end together.
     let kept = kept.filter(|kept| is_weakened || kept.witness == witness.map(|offer| offer.agreement));
-    let counts_lifts = image.metadata_level() >= HANDOVER_LEVEL
-        && witness.is_some_and(|offer| offer.agreement.uses_witness());
+    let counts_lifts = witness.is_some_and(|offer| offer.agreement.uses_witness());
     let recent_lifts = if counts_lifts { request.recent_lifts } else { 0 };
     let mut records = vec![stored(mirror, SyncRequest { witness, recent_lifts, ..request })];
     if kept.as_ref() != old {
@@ -96,8 +95,7 @@ fn stored(mirror: &Arc<str>, request: SyncRequest) -> MetadataRecord {
 
 /// A report on an older request changes nothing, unless it tells of a newer lift.
 pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport, fresh: Term) -> Vec<MetadataRecord> {
-    let known = image.mirrors.get(mirror).filter(|_| image.metadata_level() >= SYNCHRONOUS_LEVEL);
-    let Some(mirror) = known.map(|known| &known.name) else { return Vec::new() };
+    let Some(mirror) = image.mirrors.get(mirror).map(|known| &known.name) else { return Vec::new() };
     let (next_id, next_period) = (image.offset.next().0, NextPeriod::new(fresh));
     match (report, image.synchronous.requests.get(mirror).map(Arc::as_ref)) {
         (SyncReport::Accepted { request_id }, Some(newest)) if request_id == newest.id => {

@@ -3,9 +3,7 @@
 
 use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, SyncSettings, automatic_failover_of};
 use common::metadata::synchronous::{SyncHold, SyncMode, SyncRequest};
-use common::metadata::witness::{
-    Agreement, Folder, Held, Mode, Offer, Renewal, Settings, Term, WITNESS_LEVEL,
-};
+use common::metadata::witness::{Agreement, Folder, Held, Mode, Offer, Renewal, Settings, Term};
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::synchronous::witness::eligibility::{refusal_of_hold, refusal_of_mirror};
 use kagami_mirror::synchronous::witness::sync_period::has_failed_over;
@@ -47,9 +45,7 @@ impl NextPeriod {
         let old = match (request.witness, self.held, self.folder) {
             (Some(old), ..) => old,
             // This cluster has forgotten its witness, and the source may still use it.
-            (None, Some(_), _) if image.metadata_level() >= WITNESS_LEVEL => {
-                Offer { was_on: true, ..Offer::default() }
-            }
+            (None, Some(_), _) => Offer { was_on: true, ..Offer::default() },
             (None, _, Some(_)) => Offer::default(),
             (None, _, None) => return None,
         };
@@ -75,23 +71,16 @@ pub fn require_eligible(
     refusal_of_mirror(image, mirror, settings).map_or(Ok(()), |why| refuse(ErrorCode::InvalidConfig, why))
 }
 
-/// What the source stores of a request. Below the level, it can only leave out a sync period whose mode is `off`.
+/// What the source stores of a request.
 pub(super) fn held(
     image: &MetadataImage,
     request: &AlterSyncHoldRequest,
     wanted: &WantedHold,
 ) -> Result<Option<Held>, ControlError> {
     let Some(agreement) = wanted.witness.as_ref().map(Agreement::of_wire) else { return Ok(None) };
-    let has_level = image.metadata_level() >= WITNESS_LEVEL;
-    if agreement.uses_witness() && !has_level {
-        let why = format!(
-            "{AUTOMATIC_FAILOVER} needs metadata level {WITNESS_LEVEL} at the source. Run `kagami quorum upgrade` at the source"
-        );
-        return refuse(ErrorCode::InvalidRequest, why);
-    }
     match refusal_of_hold(image, request, wanted, &agreement.settings) {
         Some(why) => refuse(ErrorCode::InvalidRequest, why),
-        None => Ok(has_level.then_some(Held { agreement, is_restored: false })),
+        None => Ok(Some(Held { agreement, is_restored: false })),
     }
 }
 

@@ -231,7 +231,7 @@ impl Cluster {
 #[test]
 fn a_cluster_without_the_mode_gets_no_record() {
     let cluster = Cluster::new();
-    let recovery = writer_epochs::forgotten(&cluster.0).unwrap();
+    let recovery = writer_epochs::forgotten(&cluster.0);
     for record in [named("a", "m"), unclean_election("a"), recovery, config(MODE, "off"), config(TOPICS, "a")]
     {
         assert_eq!(follow(&cluster.0, &[record], cluster.fresh()), vec![]);

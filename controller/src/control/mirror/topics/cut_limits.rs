@@ -3,7 +3,6 @@
 
 use common::ids::{Offset, TopicIdPartition};
 use common::metadata::image::TopicImage;
-use common::metadata::mirror_mode::CONSENT_LEVEL;
 use common::metadata::record::{OffsetRange, TopicMirror};
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::operation::loss::{LossKinds, Losses};
@@ -19,9 +18,6 @@ pub fn cut_limits(
     kinds: LossKinds,
     shown: Option<&Losses>,
 ) -> Vec<MetadataRecord> {
-    if image.metadata_level() < CONSENT_LEVEL {
-        return Vec::new();
-    }
     let topics = topics.iter().filter_map(|asked| image.topic(&asked.name));
     let limits = topics.flat_map(|topic| {
         limits_of_topic(topic, topic.mirror.as_deref().filter(|mirror| !mirror.removed), kinds, shown)

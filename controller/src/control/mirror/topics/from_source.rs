@@ -7,10 +7,10 @@ use common::config::mirror::topics::{StandingPatterns, replication_factor};
 use common::config::tiering::belongs_to_site;
 use common::ids::*;
 use common::metadata::image::TopicImage;
-use common::metadata::record::{ConfigResourceType, REFUSED_GROWTH_LEVEL, TopicMirror};
+use common::metadata::record::{ConfigResourceType, TopicMirror};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, SourceGone};
-use kagami_mirror::topics::substitute_id::{STAND_IN_LEVEL, may_stand_in};
+use kagami_mirror::topics::substitute_id::may_stand_in;
 use protocol::error_code::ErrorCode;
 
 use crate::control::partition_count::grow;
@@ -20,7 +20,7 @@ use crate::control::settings::ControlSettings;
 use crate::control::topic::{
     MAX_PARTITIONS_PER_REQUEST, Randomness, check_source_id, topic_config, topic_records, validate_topic_name,
 };
-use crate::control::{config, producer_id, tier};
+use crate::control::{config, tier};
 
 /// Records, and a remark for the broker's log where something was left out.
 pub type Outcome = Result<(Vec<MetadataRecord>, Option<String>), ControlError>;
@@ -63,13 +63,6 @@ pub fn require_usable(settings: &ControlSettings, source_cluster_id: &str) -> Re
     if source_cluster_id == settings.cluster_id {
         return refuse(ErrorCode::InconsistentClusterId, "the source is this cluster itself");
     }
-    if producer_id::prefix(source_cluster_id) == producer_id::prefix(&settings.cluster_id) {
-        // The code tells the broker which of the refusals it was.
-        return refuse(
-            ErrorCode::PolicyViolation,
-            format!("cluster {source_cluster_id} hands out producer ids from the same range as this one"),
-        );
-    }
     Ok(())
 }
 
@@ -110,11 +103,7 @@ pub fn source_id(
 ) -> Outcome {
     let copy = image.topic_by_id(topic_id).and_then(|topic| topic.mirror.as_ref());
     let is_current = copy.is_some_and(|copy| copy.association == association);
-    if !is_current
-        || !may_stand_in(topic_id)
-        || source_id.is_zero()
-        || image.metadata_level() < STAND_IN_LEVEL
-    {
+    if !is_current || !may_stand_in(topic_id) || source_id.is_zero() {
         return refuse(ErrorCode::InvalidRequest, format!("no copy {topic_id} waits for the id {source_id}"));
     }
     match image.topics.source_ids.of(topic_id) {
@@ -262,7 +251,7 @@ pub fn refused_growth(
     partitions: i32,
 ) -> Option<MetadataRecord> {
     let old = mirrored(image, mirror, topic_id).ok()?.mirror.as_deref()?;
-    let is_due = image.metadata_level() >= REFUSED_GROWTH_LEVEL && old.refused_partition_count != partitions;
+    let is_due = old.refused_partition_count != partitions;
     let mirror = TopicMirror { refused_partition_count: partitions, ..old.clone() };
     is_due.then_some(MetadataRecord::TopicMirror { topic_id, mirror })
 }

@@ -144,12 +144,6 @@ fn add_topic(image: &MetadataImage, asked: &TopicState, allowed: AddPermissions)
             format!("internal topic '{}' is not mirrored", asked.name),
         );
     }
-    if (allowed.undo || allowed.no_salvage) && image.metadata_level() < 2 {
-        return refuse(
-            ErrorCode::UnsupportedVersion,
-            "--undo and --no-salvage need `kagami quorum upgrade` first",
-        );
-    }
     let last_mirror = image.topic(&asked.name).and_then(|topic| topic.mirror.as_ref());
     if allowed.undo && last_mirror.is_none_or(|last| last.mirror != mirror) {
         let why = format!("topic '{}' was not failed over from mirror '{mirror}'", asked.name);

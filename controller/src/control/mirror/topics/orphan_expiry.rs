@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use common::config::mirror::deleted_topics::{RETENTION, RETENTION_LEVEL, retention_in};
+use common::config::mirror::deleted_topics::{RETENTION, retention_in};
 use common::config::mirror::topics::INCLUDE;
 use common::ids::{Association, TopicId};
 use common::metadata::operations::Kind;
@@ -37,14 +37,14 @@ pub fn aged(image: &MetadataImage, wall_ms: i64, mirror: &str, told: &[Orphan]) 
             continue;
         }
         if expiry.is_over(age_ms) {
-            records.extend(removal(image, topic));
+            records.extend(removal(topic));
             deleted.push(&*topic.name);
         } else if age_ms > image.orphan_ages.age_ms(id) {
             records.push(MetadataRecord::OrphanAge { topic_id: id, age_ms });
         }
     }
     if !deleted.is_empty() {
-        records.extend(history::of_expiry(image, wall_ms, mirror, &deleted));
+        records.push(history::of_expiry(image, wall_ms, mirror, &deleted));
     }
     records
 }
@@ -58,10 +58,6 @@ pub fn check_configs(
     widens: bool,
     may: May<'_>,
 ) -> Result<(), ControlError> {
-    if after.contains_key(RETENTION) && image.metadata_level() < RETENTION_LEVEL {
-        let why = format!("{RETENTION}: this key needs `kagami quorum upgrade` first");
-        return refuse(ErrorCode::UnsupportedVersion, why);
-    }
     let retention = retention_in(after);
     if retention.is_none() || (retention == retention_in(before) && !widens) {
         return Ok(());

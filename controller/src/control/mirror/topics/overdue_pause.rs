@@ -3,10 +3,10 @@
 //! and ends it when a broker reports that nothing would be lost.
 
 use common::metadata::image::MirrorImage;
-use common::metadata::mirror_mode::{CONSENT_LEVEL, MirrorMode, Overdue};
+use common::metadata::mirror_mode::{MirrorMode, Overdue};
 use common::metadata::{MetadataImage, MetadataRecord};
 
-use super::pause_and_drill::{changed, end_by_timer, lapsed, resume, resume_lapsed};
+use super::pause_and_drill::{changed, end_by_timer, lapsed, resume};
 use crate::control::mirror::history::Asker;
 use crate::control::mirror::lookup::{copied, known};
 use crate::control::result::ControlError;
@@ -20,9 +20,6 @@ fn ask_brokers(mirror: &MirrorImage) -> Option<MetadataRecord> {
 }
 
 pub fn time_passed(image: &MetadataImage, now_ms: i64) -> Vec<MetadataRecord> {
-    if image.metadata_level() < CONSENT_LEVEL {
-        return resume_lapsed(image, now_ms);
-    }
     lapsed(image, now_ms).filter_map(ask_brokers).collect()
 }
 
@@ -35,7 +32,7 @@ pub fn resume_uncounted(
 ) -> Result<Vec<MetadataRecord>, ControlError> {
     let (mirror, mut records) = (known(image, name)?, resume(image, asker, now_ms, name)?);
     let may_lose = mirror.mode.pause.is_some() && copied(image, name).next().is_some();
-    if may_lose && image.metadata_level() >= CONSENT_LEVEL {
+    if may_lose {
         records.retain(|record| !matches!(record, MetadataRecord::MirrorMode { .. }));
         records.extend(ask_brokers(mirror));
     }

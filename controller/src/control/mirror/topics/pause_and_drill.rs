@@ -8,20 +8,17 @@ use common::config::mirror::topics::has_active_patterns;
 use common::ids::TopicId;
 use common::metadata::commands::{DURING_FAILBACK, Effect};
 use common::metadata::detachment::Detachment;
-use common::metadata::failover_reports::FAILOVER_REPORTS_LEVEL;
 use common::metadata::fences::FenceStage;
 use common::metadata::image::{MirrorImage, TopicImage};
 use common::metadata::mirror_mode::{Drill, MirrorMode, Pause, refusal_in_pause};
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::operation::reverse_configs::INHERITANCE_LEVEL;
 use kagami_mirror::reason::ReasonCode;
-use kagami_mirror::sides::covered_topics::COVERAGE_LEVEL;
 use kagami_mirror::sides::role::taken_over;
 use protocol::ErrorCode;
 
 use super::membership::{TopicResults, TopicState};
 use super::stale_requests::{Change, require_unopposed};
-use crate::control::mirror::history::{self, Accepted, Asker, TIMER, is_retry, require_level};
+use crate::control::mirror::history::{self, Accepted, Asker, TIMER, is_retry};
 use crate::control::mirror::lookup::{copied, copied_or_pending, known};
 use crate::control::mirror::synchronous::refusals::{require_no_wait_in_drill, require_not_waited_for};
 use crate::control::result::{ControlError, ControllerResult, refuse};
@@ -33,10 +30,11 @@ pub fn changed(mirror: &MirrorImage, mode: MirrorMode) -> Option<MetadataRecord>
 }
 
 /// For a mirror that is being created with `way_back`.
-pub fn of_reverse_mirror(image: &MetadataImage, name: &str) -> Option<MetadataRecord> {
-    let mode = MirrorMode { inherits: true, ..MirrorMode::default() };
-    (image.metadata_level() >= INHERITANCE_LEVEL)
-        .then(|| MetadataRecord::MirrorMode { name: name.into(), mode })
+pub fn of_reverse_mirror(name: &str) -> MetadataRecord {
+    MetadataRecord::MirrorMode {
+        name: name.into(),
+        mode: MirrorMode { inherits: true, ..MirrorMode::default() },
+    }
 }
 
 fn end_of(now_ms: i64, duration_ms: i64) -> Result<i64, ControlError> {
@@ -79,7 +77,6 @@ fn require_no_switchover(image: &MetadataImage, name: &str) -> Result<(), Contro
 /// The drill that runs. An error: no drill can begin.
 pub fn check_drill<'a>(image: &'a MetadataImage, name: &str) -> Result<Option<&'a Drill>, ControlError> {
     let mirror = known(image, name)?;
-    require_level(image, "a drill")?;
     require_no_pause(mirror)?;
     if mirror.mode.drill.is_none() {
         require_no_switchover(image, name)?;
@@ -107,7 +104,6 @@ pub fn pause(
     duration_ms: Option<i64>,
 ) -> Result<ControllerResult<Pause>, ControlError> {
     let mirror = known(image, name)?;
-    require_level(image, "a pause")?;
     require_no_drill(mirror)?;
     require_not_waited_for(image, copied(image, name), "a pause")?;
     require_unopposed(image, asker, Change::Pause(name))?;
@@ -127,15 +123,7 @@ pub fn pause(
     ));
     let effect = if mirror.mode.pause.is_some() { Effect::Confirms } else { Effect::Plain };
     let length = duration_ms.map(|ms| format!("for {:?}", Duration::from_millis(ms.unsigned_abs())));
-    records.extend(history::of_pause(
-        image,
-        asker,
-        now_ms,
-        name,
-        "pause",
-        length.unwrap_or_default(),
-        effect,
-    ));
+    records.push(history::of_pause(image, asker, now_ms, name, "pause", length.unwrap_or_default(), effect));
     Ok(ControllerResult::new(records, pause))
 }
 
@@ -166,7 +154,7 @@ fn end_pause(
 ) -> Vec<MetadataRecord> {
     let mut records =
         Vec::from_iter(changed(mirror, MirrorMode { pause: None, overdue: None, ..mirror.mode.clone() }));
-    records.extend(history::of_pause(image, asker, now_ms, &mirror.name, "resume", String::new(), effect));
+    records.push(history::of_pause(image, asker, now_ms, &mirror.name, "resume", String::new(), effect));
     records
 }
 
@@ -185,14 +173,6 @@ pub fn lapsed(image: &MetadataImage, now_ms: i64) -> impl Iterator<Item = &Mirro
 pub fn end_by_timer(image: &MetadataImage, now_ms: i64, mirror: &MirrorImage) -> Vec<MetadataRecord> {
     let timer = Asker { principal: TIMER.to_owned(), ..Asker::default() };
     end_pause(image, &timer, now_ms, mirror, Effect::EndsPause)
-}
-
-/// Without a count of the loss, for a cluster whose brokers may be too old to count.
-pub fn resume_lapsed(image: &MetadataImage, now_ms: i64) -> Vec<MetadataRecord> {
-    let mut records =
-        Vec::from_iter(lapsed(image, now_ms).flat_map(|mirror| end_by_timer(image, now_ms, mirror)));
-    history::renumber(image, &mut records);
-    records
 }
 
 /// A client may name its verb, but only a verb that sends this kind of request. The first verb is the default.
@@ -253,9 +233,7 @@ pub fn after_removal(
         word = "drill";
     } else if mode.drill.take_if(|drill| all || drill.topics.iter().any(|id| ids.contains(id))).is_some() {
         remark = ", makes the drill final";
-        if image.metadata_level() >= FAILOVER_REPORTS_LEVEL {
-            effect = Effect::MakesDrillFinal;
-        }
+        effect = Effect::MakesDrillFinal;
     }
     if all || (!ids.is_empty() && copied(image, name).all(|topic| ids.contains(&topic.id))) {
         mode.patterns_stopped |= has_active_patterns(image, name);
@@ -384,8 +362,7 @@ pub fn after_addition(
                 *cause == Detachment::Failover
                     && taken_over(image, &mirror.name).all(|topic| returning.contains(&topic.id))
             });
-            mode.has_rejoined |=
-                matches!(verb, "failback" | "switchover") && image.metadata_level() >= COVERAGE_LEVEL;
+            mode.has_rejoined |= matches!(verb, "failback" | "switchover");
             mode.patterns_stopped &=
                 verb != "switchover" && topics.iter().all(|name| returns(name).is_none());
             let ends_drill =
@@ -399,7 +376,7 @@ pub fn after_addition(
                 effect,
                 remark: &remark,
             };
-            decided.records.extend(history::accepted(image, asker, now_ms, &change));
+            decided.records.push(history::accepted(image, asker, now_ms, &change));
         }
         decided.records.extend(changed(mirror, mode));
     }

@@ -140,7 +140,7 @@ fn only_the_resume_of_an_operator_stops_a_late_pause() {
         let records = pause(&image, &Asker::default(), 5, "m", Some(1)).unwrap().records;
         replay(&mut image, records);
         let records = match by_timer {
-            true => resume_lapsed(&image, 6),
+            true => end_by_timer(&image, 6, lapsed(&image, 6).next().unwrap()),
             // The name of a principal proves nothing.
             false => resume(&image, &Asker { principal: TIMER.into(), ..Asker::default() }, 6, "m").unwrap(),
         };
@@ -372,7 +372,7 @@ fn a_pause_refuses_bad_input_and_ends_in_time() {
     let records = pause(&image, &Asker::default(), 10_000, "m", Some(1_000)).unwrap().records;
     replay(&mut image, records);
     for (now_ms, ends) in [(10_999, false), (11_000, true), (9_900, false), (0, true)] {
-        assert_eq!(!resume_lapsed(&image, now_ms).is_empty(), ends, "{now_ms}");
+        assert_eq!(lapsed(&image, now_ms).next().is_some(), ends, "{now_ms}");
     }
 }
 
@@ -692,10 +692,10 @@ fn a_failback_that_has_only_created_its_mirror_marks_the_topics_of_the_patterns(
     {
         let mut image = mirrored(2);
         let created = history::done(&image, &Asker::default(), 1, "m", "create", detail);
-        replay(&mut image, Vec::from_iter(created));
+        replay(&mut image, vec![created]);
         // The operator has removed the patterns again.
         let altered = history::done(&image, &Asker::default(), 2, "m", "alter", INCLUDE);
-        replay(&mut image, Vec::from_iter(altered));
+        replay(&mut image, vec![altered]);
         add_topic(&mut image, "new", topic_id(3), vec![registration(&[1], &[1], Some(1))]);
         set_mirror_name(&mut image, "new", "m");
         if is_finished {
@@ -760,12 +760,4 @@ fn only_a_real_failover_at_level_4_gets_a_report_and_gets_it_once() {
         assert_eq!((report.records.uncounted_partitions, report.torn.is_none()), (1, true));
         assert!(Due::oldest(&std::sync::Arc::new(restored)).is_none());
     }
-}
-
-#[test]
-fn an_own_retention_needs_its_metadata_level() {
-    let key = config("mirror.own.retention.topics", ".*");
-    let at =
-        |level| config_checks::check(&mirrored(level), "m", &key, &|_, _| true).map_err(|error| error.code);
-    assert_eq!([4, 5].map(at), [Err(ErrorCode::UnsupportedVersion), Ok(false)]);
 }

@@ -3,7 +3,7 @@
 
 use common::config::mirror::own_retention;
 use common::ids::*;
-use common::metadata::deletions::{DELETIONS_LEVEL, Deletions};
+use common::metadata::deletions::Deletions;
 use common::metadata::record::OffsetRange;
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
@@ -30,7 +30,7 @@ pub fn requested(
         return refuse(ErrorCode::InvalidRequest, "the deleted offsets are no range");
     }
     let stored = partition.mirror.deletions;
-    Ok(Vec::from_iter(changed(image, id, stored, stored.with_request(offsets))))
+    Ok(Vec::from_iter(changed(id, stored, stored.with_request(offsets))))
 }
 
 /// If the partition was once a copy of a third cluster, that cluster may still rely on what was stored then.
@@ -49,15 +49,10 @@ pub fn at_release(
         start_point: chosen.highest().max(earlier.start_point),
         requested: None,
     };
-    changed(image, id, facts.deletions, deletions)
+    changed(id, facts.deletions, deletions)
 }
 
-fn changed(
-    image: &MetadataImage,
-    id: TopicIdPartition,
-    stored: Deletions,
-    deletions: Deletions,
-) -> Option<MetadataRecord> {
+fn changed(id: TopicIdPartition, stored: Deletions, deletions: Deletions) -> Option<MetadataRecord> {
     let record = MetadataRecord::Deletions { topic_id: id.topic_id, partition: id.partition, deletions };
-    (deletions != stored && image.metadata_level() >= DELETIONS_LEVEL).then_some(record)
+    (deletions != stored).then_some(record)
 }

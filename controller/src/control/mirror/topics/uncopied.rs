@@ -9,7 +9,7 @@ use common::config::topic::validate_topic_config;
 use common::ids::{Association, TopicId};
 use common::metadata::image::TopicImage;
 use common::metadata::record::{ConfigResource, ConfigResourceType};
-use common::metadata::uncopied::{UNCOPIED_LEVEL, UncopiedSettings};
+use common::metadata::uncopied::UncopiedSettings;
 use common::metadata::{MetadataImage, MetadataRecord};
 
 pub type Told = BTreeMap<(TopicId, Association), UncopiedSettings>;
@@ -18,9 +18,7 @@ pub type Told = BTreeMap<(TopicId, Association), UncopiedSettings>;
 pub fn records(image: &MetadataImage, told: Told) -> Vec<MetadataRecord> {
     let is_news = |((id, association), settings): &((TopicId, Association), UncopiedSettings)| {
         let copy = image.topic_by_id(*id).and_then(|topic| topic.mirror.as_ref());
-        image.metadata_level() >= UNCOPIED_LEVEL
-            && copy
-                .is_some_and(|of| of.association == *association && !of.removed && of.source_gone.is_none())
+        copy.is_some_and(|of| of.association == *association && !of.removed && of.source_gone.is_none())
             && image.settings_at_source(*id) != Some(settings)
     };
     let news = told.into_iter().filter(is_news);

@@ -39,7 +39,7 @@ pub(super) fn done(
     verb: &str,
     detail: &str,
 ) -> Vec<MetadataRecord> {
-    Vec::from_iter(history::done(deciding.image, &asker(), deciding.wall_ms, &proposal.mirror, verb, detail))
+    vec![history::done(deciding.image, &asker(), deciding.wall_ms, &proposal.mirror, verb, detail)]
 }
 
 fn aim(proposal: &WitnessProposal) -> &'static str {

@@ -23,7 +23,6 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use common::metadata::acls::REVOCATIONS_LEVEL;
-use common::metadata::deleted_here::CARRY_OVER_LEVEL;
 use common::security::acl::{Acl, Asker, Operation, Permission, Resource};
 use common::words::count;
 use protocol::ErrorCode;
@@ -94,7 +93,6 @@ impl Difference {
 enum Left {
     /// No flag and no permission would change that.
     ByRule(&'static str),
-    NeedsLevel,
     NeedsConsent,
     /// The revocations need the consent too.
     MostOfTheAcls,
@@ -244,7 +242,6 @@ impl Homeward<'_> {
     ) -> Option<Left> {
         let is_default = self.is_undecided() && item.difference.is_revocation();
         let guarded = [
-            (self.image.metadata_level() < CARRY_OVER_LEVEL, Left::NeedsLevel),
             (is_default && revokes_most, Left::MostOfTheAcls),
             (!is_default && !self.operation.consent.carry_deletions_and_acls, Left::NeedsConsent),
             (!self.caller_may(&item.difference, rules), Left::CallerLacksPermission),

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use common::metadata::deleted_here::CARRY_OVER_LEVEL;
 use protocol::mirror::operations::{ChangeKind, KafkaChange, KafkaPreview};
 
 use super::super::preview::{Preview, on_resource};
@@ -44,9 +43,6 @@ impl Item {
         let (operation, resource) = self.difference.permission();
         match left {
             Left::ByRule(why) => (*why).to_owned(),
-            Left::NeedsLevel => {
-                format!("This needs metadata level {CARRY_OVER_LEVEL} and --carry-deletions-and-acls")
-            }
             Left::NeedsConsent => "This needs --carry-deletions-and-acls".to_owned(),
             Left::MostOfTheAcls => format!("{MOST_OF_THE_ACLS}. This needs --carry-deletions-and-acls"),
             Left::NotShown => "The preview did not show this change".to_owned(),

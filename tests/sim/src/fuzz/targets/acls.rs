@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker::mirror::metadata_sync::acls::plan::{Missing, Planner};
+use broker_mirroring::metadata_sync::acls::plan::{Missing, Planner};
 use bytes::Bytes;
 use common::config::mirror::acls::MirrorAcls;
 use common::metadata::MetadataRecord;

@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use broker::log::proof::compress;
+use broker_log::proof::compress;
 use protocol::record_batch::{
     BatchBuilder, Compression, EndTxnMarker, HEADER_BYTES, LOG_OVERHEAD_BYTES, RecordHeader, TimestampType,
     set_crc,

@@ -2,9 +2,9 @@
 //!
 //! An input is one byte that chooses the file, then its content.
 
-use broker::log::proof;
-use broker::log::refill::MissedCleaning;
-use broker::log::{BatchContent, ProducerBatch, ProducerState};
+use broker_log::proof;
+use broker_log::refill::MissedCleaning;
+use broker_log::{BatchContent, ProducerBatch, ProducerState};
 use common::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use common::process::storage;
 
@@ -89,7 +89,7 @@ fn used(mut state: ProducerState) {
                 first.first_offset();
             }
             // Refused or not, what is in a log is taken.
-            drop(state.check(&batch, broker::log::AppendOrigin::Client));
+            drop(state.check(&batch, broker_log::AppendOrigin::Client));
             state.apply(&batch);
         }
     }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use broker::log::BatchMark;
-use broker::replica::fetcher::full_disk::{name_awaiting, named_awaiting};
-use broker::replica::last_batch::{name_last_batch, named_last_batch};
+use broker_log::BatchMark;
+use broker_replica::fetcher::full_disk::{name_awaiting, named_awaiting};
+use broker_replica::last_batch::{name_last_batch, named_last_batch};
 use common::ids::{TopicId, TopicIdPartition};
 use protocol::fetch::{ask_for_stream, stream_spacing};
 use protocol::messages::FetchRequest;

@@ -3,8 +3,8 @@
 //!
 //! An input is the length of the key, the key, and the value.
 
-use broker::coordinator::{Replayed, Shard, StoredRecord};
-use broker::group::GroupShard;
+use broker_coordinator::{Replayed, Shard, StoredRecord};
+use broker_groups::group::GroupShard;
 use common::ids::{LeaderEpoch, Offset};
 use protocol::consumer_offsets::applied_cuts::AppliedCuts;
 use protocol::consumer_offsets::classic_consumer::{Assignment, NamedPartitions, Subscription};

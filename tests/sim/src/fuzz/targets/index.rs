@@ -3,8 +3,8 @@
 //!
 //! An input is the number of offset entries, of time entries, two numbers to look for, and the three files.
 
-use broker::log::LogError;
-use broker::log::proof::IndexedSegment;
+use broker_log::LogError;
+use broker_log::proof::IndexedSegment;
 
 use super::batch_samples::{NOW_MS, copied};
 use crate::fuzz::scratch::Scratch;

@@ -1,8 +1,8 @@
 //! Batches of Apache Kafka, as a leader reads them before a push: for their headers, and for their keys.
 
-use broker::mirror::to_kafka::prepare::chunk::{Aborted, Chunk};
-use broker::mirror::to_kafka::prepare::keys::{Repairs, Share, Table, Waiting};
-use broker::mirror::to_kafka::prepare::sighting::{Confirmed, Sighting};
+use broker_mirroring::to_kafka::prepare::chunk::{Aborted, Chunk};
+use broker_mirroring::to_kafka::prepare::keys::{Repairs, Share, Table, Waiting};
+use broker_mirroring::to_kafka::prepare::sighting::{Confirmed, Sighting};
 use bytes::Bytes;
 use protocol::mirror::push_state::{PushRecord, Run, Stretch, Window};
 use protocol::record_batch::{BatchBuilder, EndTxnMarker, batches, set_crc};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::log::{AppendOrigin, LeaderAppend, Log, LogConfig, LogError, OpenState, TimeSearch};
+use broker_log::{AppendOrigin, LeaderAppend, Log, LogConfig, LogError, OpenState, TimeSearch};
 use common::ids::{LeaderEpoch, Offset, TopicId};
 use protocol::record_batch::{batches, check_crc};
 
@@ -100,7 +100,7 @@ fn read(log: &Log, checked: bool, trail: &mut Trail) {
     }
 }
 
-fn bytes_of(slice: &broker::log::LogSlice) -> Vec<u8> {
+fn bytes_of(slice: &broker_log::LogSlice) -> Vec<u8> {
     slice.read().unwrap_or_else(|error| panic!("a slice past its file: {error}")).to_vec()
 }
 

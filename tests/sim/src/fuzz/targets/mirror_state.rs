@@ -2,9 +2,9 @@
 //!
 //! An input is the length of the key, the key, and the value.
 
-use broker::mirror::coordinator::{StateEpoch, StateKey, StateRecord, journals, pushes};
-use broker::mirror::record::{decode_key, decode_value, encode_key, encode_value};
-use broker::mirror::to_kafka::push::{Event, LocalRead, Piece, Push, Terms};
+use broker_mirroring::coordinator::{StateEpoch, StateKey, StateRecord, journals, pushes};
+use broker_mirroring::record::{decode_key, decode_value, encode_key, encode_value};
+use broker_mirroring::to_kafka::push::{Event, LocalRead, Piece, Push, Terms};
 use common::ids::{Association, CutId, LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use common::mirror_state::MirrorState;
 use kagami_mirror::reason::ReasonCode;

@@ -2,11 +2,11 @@
 
 use std::sync::LazyLock;
 
-use broker::log::ProducerState;
-use broker::tier::format::{BuiltObject, FOOTER_BYTES, ObjectBuilder, Trailer, unpack};
-use broker::tier::owner_object::OwnerObject;
-use broker::tier::paths::{self, Place};
-use broker::tier::store::{Call, Refusal, StoreError};
+use broker_log::ProducerState;
+use broker_tier::format::{BuiltObject, FOOTER_BYTES, ObjectBuilder, Trailer, unpack};
+use broker_tier::owner_object::OwnerObject;
+use broker_tier::paths::{self, Place};
+use broker_tier::store::{Call, Refusal, StoreError};
 use common::config::remote_store::StoreUrl;
 use common::ids::{LeaderEpoch, MetadataOffset, Offset, OwnerId, RunId, Term};
 use common::metadata::tier::{Owner, Run};

@@ -1,6 +1,6 @@
 //! Batches of a source's `__consumer_offsets`, as a mirror reads them to learn which groups have changed.
 
-use broker::mirror::metadata_sync::offsets::hints::{Cursor, Hints};
+use broker_mirroring::metadata_sync::offsets::hints::{Cursor, Hints};
 use protocol::consumer_offsets::Key;
 use protocol::record_batch::BatchBuilder;
 

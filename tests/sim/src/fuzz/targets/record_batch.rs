@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use broker::log::{
+use broker_log::{
     AppendOrigin, LeaderAppend, Log, LogConfig, OpenState, ReadError, TimeSearch, TimestampType, proof,
 };
-use broker::mirror::fetcher::answer;
-use broker::mirror::verify::expand::expand;
+use broker_mirroring::fetcher::answer;
+use broker_mirroring::verify::expand::expand;
 use bytes::Bytes;
 use common::ids::{LeaderEpoch, Offset, TopicId};
 use protocol::messages::fetch_response::PartitionData;

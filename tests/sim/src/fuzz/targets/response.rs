@@ -2,10 +2,10 @@
 //!
 //! An input is the number of an API, a version, and the frame.
 
-use broker::mirror::coordinator::codec;
-use broker::mirror::fetcher::answer;
-use broker::mirror::source::writer_epochs;
-use broker::mirror::source::{metadata, position};
+use broker_mirroring::coordinator::codec;
+use broker_mirroring::fetcher::answer;
+use broker_mirroring::source::writer_epochs;
+use broker_mirroring::source::{metadata, position};
 use bytes::Bytes;
 use common::ids::Offset;
 use protocol::message::{empty, encode_response, encode_response_frame};

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use broker::tier::moment::Moment;
-use broker::tier::points::account::Account;
-use broker::tier::points::compression::{compress, decompress};
-use broker::tier::points::format::*;
-use broker::tier::points::release::Release;
-use broker::tier::points::wipes::{Cause, Loss, Retention, Watch, WatchedTopic};
+use broker_tier::moment::Moment;
+use broker_tier::points::account::Account;
+use broker_tier::points::compression::{compress, decompress};
+use broker_tier::points::format::*;
+use broker_tier::points::release::Release;
+use broker_tier::points::wipes::{Cause, Loss, Retention, Watch, WatchedTopic};
 use bytes::Bytes;
 use common::ids::{BrokerId, MetadataOffset, Offset, OwnerId, RunId, Term, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;

@@ -2,9 +2,9 @@
 //!
 //! An input is the length of the key, the key, and the value. An empty value is a tombstone.
 
-use broker::coordinator::{CoordinatorRecord, Shard};
-use broker::group::GroupShard;
-use broker::share::state::StateShard;
+use broker_coordinator::{CoordinatorRecord, Shard};
+use broker_groups::group::GroupShard;
+use broker_groups::share::state::StateShard;
 use bytes::Bytes;
 use common::ids::Offset;
 use protocol::consumer_offsets::share_group::*;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::tier::base_note;
+use broker_tier::base_note;
 use common::ids::*;
 use common::metadata::features::{METADATA_FEATURE, METADATA_LEVEL};
 use common::metadata::tier::*;

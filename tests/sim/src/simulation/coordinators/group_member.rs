@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use broker::coordinator::Outcome;
-use broker::group::{Client, ConsumerHeartbeat, Heard, Join};
+use broker_coordinator::Outcome;
+use broker_groups::group::{Client, ConsumerHeartbeat, Heard, Join};
 use protocol::consumer_offsets::classic_consumer::{Assignment, NamedPartitions, Subscription};
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use broker::group::{GroupShard, answered};
+use broker_groups::group::{GroupShard, answered};
 use common::ids::TopicId;
 use common::metadata::record::MetadataRecord;
 use futures::future::{join, join_all};

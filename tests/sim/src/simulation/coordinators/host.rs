@@ -5,13 +5,13 @@ use std::fmt::Debug;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use broker::coordinator::serving::{Serving, Settled, Turn};
-use broker::coordinator::{At, CoordinatorError, Event, Outcome, Responder, Shard};
-use broker::group::GroupShard;
-use broker::log::{AppendOrigin, ProducerState};
-use broker::replica::permits::{Intent, Permit, Permits, TransactionStep};
-use broker::share::state::StateShard;
-use broker::transaction::TransactionShard;
+use broker_coordinator::serving::{Serving, Settled, Turn};
+use broker_coordinator::{At, CoordinatorError, Event, Outcome, Responder, Shard};
+use broker_groups::group::GroupShard;
+use broker_groups::share::state::StateShard;
+use broker_groups::transaction::TransactionShard;
+use broker_log::{AppendOrigin, ProducerState};
+use broker_replica::permits::{Intent, Permit, Permits, TransactionStep};
 use common::ids::*;
 use common::metadata::MetadataDelta;
 use protocol::ErrorCode;
@@ -181,7 +181,8 @@ impl<S: Hosted> Host<S> {
         let mut serving = self.serving.borrow_mut();
         for _ in 0..TURN_EVENTS {
             let Some(event) = next(&mut serving, self.world.now_ms()) else { return };
-            if !(matches!(event, Event::Loaded) && self.world.has(Mutation::LoadStartsNoSessions)) {
+            let skips_load = [Mutation::LoadStartsNoSessions, Mutation::LoadIgnoresWriter];
+            if !(matches!(event, Event::Loaded) && skips_load.into_iter().any(|it| self.world.has(it))) {
                 serving.run_event(&self.turn(), event, Box::new(drop));
             }
         }

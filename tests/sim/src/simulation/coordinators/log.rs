@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use broker::coordinator::load::Loaded;
-use broker::coordinator::{CoordinatorRecord, Shard};
-use broker::log::{BatchContent, ProducerBatch, ProducerState};
-use broker::replica::permits::TransactionStep;
+use broker_coordinator::load::Loaded;
+use broker_coordinator::{CoordinatorRecord, Shard};
+use broker_log::{BatchContent, ProducerBatch, ProducerState};
+use broker_replica::permits::TransactionStep;
 use bytes::Bytes;
 use common::ids::*;
 use protocol::record_batch::{BatchBuilder, batches};

@@ -3,8 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use broker::group::{GroupShard, answered};
-use common::config::mirror::TRUE_OFFSETS_LEVEL;
+use broker_groups::group::{GroupShard, answered};
 use common::ids::*;
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::record::{ConfigResource, ConfigResourceType, CutKind, MetadataRecord};
@@ -47,9 +46,6 @@ struct Expected {
 
 pub async fn run(world: Rc<World>) {
     let (log_end, is_copied, commits, last_use, last_sent_ms) = Default::default();
-    let level =
-        if world.has(Mutation::WriterIsNotStored) { TRUE_OFFSETS_LEVEL - 1 } else { TRUE_OFFSETS_LEVEL };
-    world.apply(MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level });
     let host = Host::start(&world, "offsets");
     let copying =
         Rc::new(Copying { world: world.clone(), host, log_end, is_copied, commits, last_use, last_sent_ms });

@@ -75,7 +75,7 @@ mutations! {
     /// C18: an offset below the log start is stored with that log start
     MirrorOmitsLogStart,
     /// C19: a new coordinator reads whether a client or the mirror wrote a group last
-    WriterIsNotStored,
+    LoadIgnoresWriter,
     /// C19: a mirror leaves a group alone that is in use here
     MirrorOverwritesUsedGroup,
     /// C19: a mirror writes no offset after the failover
@@ -137,7 +137,7 @@ impl Mutation {
             MirroredOffsetIgnoresCut
             | MirrorRaisesOffset
             | MirrorOmitsLogStart
-            | WriterIsNotStored
+            | LoadIgnoresWriter
             | MirrorOverwritesUsedGroup
             | MirrorWritesAfterFailover
             | CutLowersNoOffset => Workload::Mirrored,

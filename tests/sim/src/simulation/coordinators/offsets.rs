@@ -3,8 +3,8 @@
 use std::rc::Rc;
 use std::sync::LazyLock;
 
-use broker::group::{Commit, GroupShard, answered, end_transaction};
-use broker::replica::permits::{Intent, Marker, Producer, TransactionStep};
+use broker_groups::group::{Commit, GroupShard, answered, end_transaction};
+use broker_replica::permits::{Intent, Marker, Producer, TransactionStep};
 use common::config::GroupConfig;
 use common::ids::*;
 use common::metadata::MetadataImage;

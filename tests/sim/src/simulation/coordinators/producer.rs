@@ -5,11 +5,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use broker::coordinator::CoordinatorRecord;
-use broker::group::{Commit, answered};
-use broker::replica::permits::TransactionStep;
-use broker::transaction::steps::{self, Change};
-use broker::transaction::{Ending, Producer, VERSION_2};
+use broker_coordinator::CoordinatorRecord;
+use broker_groups::group::{Commit, answered};
+use broker_groups::transaction::steps::{self, Change};
+use broker_groups::transaction::{Ending, Producer, VERSION_2};
+use broker_replica::permits::TransactionStep;
 use bytes::{Buf as _, Bytes};
 use futures::future::join_all;
 use protocol::ErrorCode;

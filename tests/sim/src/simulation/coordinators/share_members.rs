@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::rc::Rc;
 
-use broker::coordinator::share_states::ShareStateError;
-use broker::group::GroupShard;
-use broker::group::share::{Draft, Report, Work, conclude};
-use broker::share::state::StateShard;
+use broker_coordinator::share_states::ShareStateError;
+use broker_groups::group::GroupShard;
+use broker_groups::group::share::{Draft, Report, Work, conclude};
+use broker_groups::share::state::StateShard;
 use common::ids::TopicIdPartition;
 use protocol::ErrorCode;
 use protocol::messages::ShareGroupHeartbeatRequest;

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
 
-use broker::coordinator::share_states::ShareKey;
-use broker::group::answered;
-use broker::share::delivery::Verdict;
-use broker::share::delivery::window::{Rules, Window};
-use broker::share::state::{Operation, StateShard};
+use broker_coordinator::share_states::ShareKey;
+use broker_groups::group::answered;
+use broker_groups::share::delivery::Verdict;
+use broker_groups::share::delivery::window::{Rules, Window};
+use broker_groups::share::state::{Operation, StateShard};
 use common::ids::TopicIdPartition;
 use common::metadata::record::{MetadataRecord, PartitionChange};
 use futures::lock::Mutex;

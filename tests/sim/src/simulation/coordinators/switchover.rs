@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use broker::group::{GroupShard, answered};
+use broker_groups::group::{GroupShard, answered};
 use common::ids::*;
 use common::metadata::fences::{Fence, FenceStage};
 use common::metadata::operations::{Kind, MirrorOperation, Progress, Step};

@@ -8,13 +8,13 @@ use std::fmt::Debug;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use broker::coordinator::{At, Event, Outcome, ReplayError, Replayed, Shard, StoredRecord};
-use broker::group::{GroupShard, end_transaction};
-use broker::replica::permits::{self, Intent, Marker, Permit};
-use broker::transaction::steps::{self, Deadline, Given, Step};
-use broker::transaction::{
+use broker_coordinator::{At, Event, Outcome, ReplayError, Replayed, Shard, StoredRecord};
+use broker_groups::group::{GroupShard, end_transaction};
+use broker_groups::transaction::steps::{self, Deadline, Given, Step};
+use broker_groups::transaction::{
     Ending, Entry, Partitions, Producer, Status, Transaction, TransactionShard, VERSION_2,
 };
+use broker_replica::permits::{self, Intent, Marker, Permit};
 use common::ids::*;
 use common::metadata::features::TRANSACTION_FEATURE;
 use common::metadata::record::MetadataRecord;

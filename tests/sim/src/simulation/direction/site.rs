@@ -2,10 +2,11 @@
 
 use common::ids::*;
 use common::metadata::features::METADATA_FEATURE;
+use common::metadata::floor::WRITER_EPOCHS_LEVEL;
 use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::Drill;
 use common::metadata::record::*;
-use common::metadata::writer_epochs::{WRITER_EPOCHS_LEVEL, WriterChain};
+use common::metadata::writer_epochs::WriterChain;
 use common::metadata::{MetadataDelta, MetadataImage, snapshot};
 use common::mirror_state::{MIRROR_NAME_CONFIG, REMOVED_SUFFIX};
 use controller::control::activation::raise_epochs;
@@ -86,7 +87,7 @@ pub struct Site {
 }
 
 impl Site {
-    /// The first site makes the topic. All sites begin at the level without chains.
+    /// The first site makes the topic. All sites begin as a release without chains, whose failovers stay in the logs.
     pub fn new(index: usize, mutation: Option<Mutation>) -> Site {
         let mut site = Site { mutation, ..Site::default() };
         site.commit(vec![
@@ -154,7 +155,7 @@ impl Site {
                 self.commit(vec![removal(mirror), drill(mirror, !self.is(Mutation::DrillTakesOver))]);
             }
             (Event::ForcedUnfence, _) if has_production => {
-                if !self.is(Mutation::UnfenceKeepsWriterEpoch) {
+                if self.is_upgraded() && !self.is(Mutation::UnfenceKeepsWriterEpoch) {
                     self.commit(reopened(&self.image, &[topic_id()]));
                 }
                 self.open(now);
@@ -196,7 +197,9 @@ impl Site {
         } else if self.is(Mutation::TicketFollowsChain) {
             image.fences.clear();
         }
-        records.extend(adopted(&image, &batch, [((topic_id(), association), chain)].into()));
+        if self.is_upgraded() {
+            records.extend(adopted(&image, &batch, [((topic_id(), association), chain)].into()));
+        }
         self.commit(records);
         // A ticket stands for the source as it was when the logs were compared.
         let follows = is_current && self.uncut().is_empty() && self.image.fences.is_empty();

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use broker::mirror::to_kafka::push::Header;
+use broker_mirroring::to_kafka::push::Header;
 use protocol::ErrorCode;
 
 pub const PRODUCER: i64 = 7;

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
-use broker::mirror::source::reader::{Reach, Read};
-use broker::mirror::to_kafka::prepare::sighting::{Sighting, repair_epoch};
-use broker::mirror::to_kafka::push::{Action, Event, Header, Prepared, Push, Step, Terms, admit};
+use broker_mirroring::source::reader::{Reach, Read};
+use broker_mirroring::to_kafka::prepare::sighting::{Sighting, repair_epoch};
+use broker_mirroring::to_kafka::push::{Action, Event, Header, Prepared, Push, Step, Terms, admit};
 use common::ids::Offset;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::ErrorCode;

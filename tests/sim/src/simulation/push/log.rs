@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use broker::mirror::to_kafka::push::{LocalRead, Piece};
+use broker_mirroring::to_kafka::push::{LocalRead, Piece};
 
 pub const REPLICAS: usize = 3;
 

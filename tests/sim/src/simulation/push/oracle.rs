@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use broker::mirror::to_kafka::push::Piece;
+use broker_mirroring::to_kafka::push::Piece;
 use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::push_state::{PushFailure, PushRecord, translate};
 

@@ -1,6 +1,6 @@
 //! Both logs, the coordinator's record and the leaders, and what a seed does to them.
 
-use broker::mirror::to_kafka::push::{Action, Terms};
+use broker_mirroring::to_kafka::push::{Action, Terms};
 use common::ids::LeaderEpoch;
 use protocol::mirror::push_state::StoredPush;
 

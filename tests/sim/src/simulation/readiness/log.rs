@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use broker::log::Retention;
+use broker_log::Retention;
 use common::config::topic::TopicConfig;
 
 pub const RECORD_BYTES: u64 = 1_000;

@@ -1,7 +1,7 @@
 //! One mirrored partition: what happens to it, and the facts that the product's verdict gets.
 
-use broker::mirror::metadata_sync::configs;
-use broker::replica::repair::start_points::StartPoints;
+use broker_mirroring::metadata_sync::configs;
+use broker_replica::repair::start_points::StartPoints;
 use common::config::topic::TopicConfig;
 use common::config::topic::copying::{LocalTopic, MayKeepLess};
 use common::ids::{BrokerId, Offset};

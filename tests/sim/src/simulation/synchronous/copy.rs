@@ -1,8 +1,8 @@
 //! The leader of a copy around the real `Confirmer`, and what the source's leader answers it.
 
-use broker::mirror::fetcher::confirmer::{Confirmer, Seen, Sent, request_in_force};
-use broker::mirror::fetcher::stream::Cursor;
-use broker::replica::state::{CopyReport, ReplicaEvent};
+use broker_mirroring::fetcher::confirmer::{Confirmer, Seen, Sent, request_in_force};
+use broker_mirroring::fetcher::stream::Cursor;
+use broker_replica::state::{CopyReport, ReplicaEvent};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::record::CutKind;

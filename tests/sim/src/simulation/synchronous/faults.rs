@@ -3,9 +3,9 @@
 use common::config::mirror::synchronous::{MODE, TIMEOUT_MS, TOPICS as TOPICS_KEY};
 use common::ids::*;
 use common::metadata::MetadataImage;
+use common::metadata::features::FLOOR_LEVEL;
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::record::*;
-use common::metadata::synchronous::SYNCHRONOUS_LEVEL;
 use common::mirror_state::{MIRROR_NAME_CONFIG, REMOVED_SUFFIX};
 use protocol::mirror::synchronous::HoldAction;
 
@@ -244,7 +244,7 @@ impl World {
         for site in [PARIS, BERLIN] {
             let mut records = vec![
                 MetadataRecord::Cluster { cluster_id: SITES[site].into() },
-                MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: SYNCHRONOUS_LEVEL },
+                MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: FLOOR_LEVEL },
                 MetadataRecord::Mirror { name: MIRROR.into() },
                 MetadataRecord::MirrorSource {
                     name: MIRROR.into(),

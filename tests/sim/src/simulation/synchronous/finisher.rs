@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker::replica::state::{Hold, HoldStage};
+use broker_replica::state::{Hold, HoldStage};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::synchronous::{Lift, SyncHold, SyncMode};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::replica::cut::{newest_stop, owed_markers};
+use broker_replica::cut::{newest_stop, owed_markers};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;

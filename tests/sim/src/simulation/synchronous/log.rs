@@ -1,7 +1,7 @@
 //! Records, and the real producer state of a log. Each batch has one record.
 
-use broker::log::{BatchContent, ProducerBatch, ProducerState};
-use broker::replica::cut::open_ranges;
+use broker_log::{BatchContent, ProducerBatch, ProducerState};
+use broker_replica::cut::open_ranges;
 use common::ids::*;
 use protocol::mirror::commits::TransactionRange;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::replica::state::{Hold, HoldStage};
+use broker_replica::state::{Hold, HoldStage};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::synchronous::{SyncHold, SyncMode};

@@ -1,7 +1,7 @@
 //! A broker around the real `ReplicaState`: metadata, clients and followers. The main simulation has the faults of
 //! replication inside a cluster, so here a follower's fetch is one step.
 
-use broker::replica::state::{
+use broker_replica::state::{
     Assignment, FollowerFetch, Hold, HoldStage, ReplicaEffect, ReplicaEvent, ReplicaSettings, ReplicaState,
     Role,
 };

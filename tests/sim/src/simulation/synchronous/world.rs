@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker::mirror::fetcher::confirmer::Sent;
-use broker::replica::state::ReplicaState;
+use broker_mirroring::fetcher::confirmer::Sent;
+use broker_replica::state::ReplicaState;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use kagami_mirror::synchronous::report::SyncReport;

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use broker::log::{AgreementSearch, BatchMark, LogRange, SearchStep};
-use broker::mirror::state::{
+use broker_log::{AgreementSearch, BatchMark, LogRange, SearchStep};
+use broker_mirroring::state::{
     CutDecision, LastMirrored, MirrorFacts, SourceHistory, SourcePosition, decide_cut, deleted_by, shared_end,
 };
 use common::ids::*;

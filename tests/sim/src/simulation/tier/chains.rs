@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use broker::tier::chains::rules::{Cause, LeaderLog, Next};
-use broker::tier::points::Needed;
+use broker_tier::chains::rules::{Cause, LeaderLog, Next};
+use broker_tier::points::Needed;
 use common::ids::*;
 use common::metadata::tier::{Chain, ChainCommit, ChainState, Mark, OpenRun, Owner, Run};
 

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker::tier::points::format::{PointName, SavedOffset};
-use broker::tier::points::rebuild::choice::{Backup, Content, default_of};
-use broker::tier::points::rebuild::groups::SavedAt;
+use broker_tier::points::format::{PointName, SavedOffset};
+use broker_tier::points::rebuild::choice::{Backup, Content, default_of};
+use broker_tier::points::rebuild::groups::SavedAt;
 use common::ids::*;
 use common::metadata::rebuilt::{PendingGroups, Rebuilt};
 use common::metadata::record::{LeaderRecoveryState, PartitionRegistration};

@@ -108,18 +108,6 @@ fn a_new_coordinator_keeps_the_mirror_out_only_if_a_client_of_the_copy_wrote_las
 }
 
 #[test]
-fn a_lower_metadata_level_stores_no_writer() {
-    for (level, is_stored) in [(3, false), (4, true)] {
-        let mut copying = Copying::writable_at_level(level);
-        copying.become_copy();
-        copying.commit(10, -1);
-        let value = copying.0.leader.log.last().unwrap().value.clone().unwrap();
-        let (value, _) = protocol::consumer_offsets::OffsetValue::decode(&value).unwrap();
-        assert_eq!(value.client_use.is_some(), is_stored);
-    }
-}
-
-#[test]
 fn consumers_that_outlive_a_switchover_protect_their_offsets_until_the_source_is_ahead() {
     for changes_coordinator in [false, true] {
         let mut copying = Copying::writable_at_level(4);

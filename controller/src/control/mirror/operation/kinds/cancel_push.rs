@@ -33,7 +33,7 @@ impl Procedure for CancelPush {
             records.extend(to_kafka::of_step(deciding, operation, &proposal)?);
             let detail = "stops the push";
             let asker = asker_of(operation);
-            records.extend(history::done(image, &asker, deciding.wall_ms, &name, "cancel", detail));
+            records.push(history::done(image, &asker, deciding.wall_ms, &name, "cancel", detail));
         }
         operation.progress = proposal.progress;
         Ok(records)

@@ -86,6 +86,6 @@ fn records(
         effect,
         remark: &format!(", to cluster {new_source}{cuts}"),
     };
-    records.extend(history::accepted(image, asker, wall_ms, &change));
+    records.push(history::accepted(image, asker, wall_ms, &change));
     Ok(records)
 }

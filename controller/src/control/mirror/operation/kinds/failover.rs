@@ -2,9 +2,7 @@
 
 use std::collections::HashSet;
 
-use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
 use common::metadata::operations::MirrorOperation;
-use common::metadata::witness::WITNESS_LEVEL;
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use kagami_mirror::sides::source_fence;
@@ -31,16 +29,11 @@ impl Procedure for Failover {
     }
 
     fn drop_unsupported(&self, image: &MetadataImage, operation: &mut MirrorOperation) -> Option<Reason> {
-        // Below this level no mirror has a witness, and the log cannot store the consent.
-        operation.consent.two_writers &= image.metadata_level() >= WITNESS_LEVEL;
-        let why = match () {
-            () if !operation.options.fence_source => return None,
-            () if image.is_detached(&operation.mirror) => "the mirror is detached".to_owned(),
-            () if image.metadata_level() >= FENCE_ORDERS_LEVEL => return None,
-            () => format!("this cluster is below metadata level {FENCE_ORDERS_LEVEL}"),
-        };
+        if !operation.options.fence_source || !image.is_detached(&operation.mirror) {
+            return None;
+        }
         operation.options.fence_source = false;
-        Some(Reason::new(ReasonCode::SourceNotFenced, why))
+        Some(Reason::new(ReasonCode::SourceNotFenced, "the mirror is detached"))
     }
 
     fn must_be_stored(&self) -> bool {
@@ -57,7 +50,7 @@ impl Procedure for Failover {
         let changes = self.apply(deciding, operation, may)?;
         let mut changes = start_checks(deciding, operation, changes)?;
         if operation.consent.fewer_replicas {
-            fewer_replicas::check_consent(image, may)?;
+            fewer_replicas::check_consent(may)?;
             if operation.validate_only {
                 operation.progress.plan = Some(fewer_replicas::preview(image, deciding.settings, operation));
             } else {

@@ -113,7 +113,7 @@ fn copy_again(
         };
         let state = TopicState { topic_id, name: topic.name.to_string(), mirror: Some(mirror.to_string()) };
         if replaced.contains(&asked.topic_id) {
-            deletions.extend(removal(image, topic));
+            deletions.extend(removal(topic));
             deletions.extend(keep_for_new_copy(image, &topic.name));
             let (topic, mirror) = (topic.name.clone(), Some(mirror.clone()));
             deletions.push(MetadataRecord::PendingMirrorTopic { topic, mirror });

@@ -173,9 +173,6 @@ fn both_sites_need_a_strict_mirror_a_long_timeout_and_level_5() {
     for unfit in [hasty, WantedHold { mode: SyncMode::Fallback, ..offered(10, 1, None) }] {
         assert_eq!(cluster.ask(unfit), ErrorCode::InvalidRequest);
     }
-    cluster.commit(vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: 4 }]);
-    assert_eq!(cluster.ask(offered(10, 1, None)), ErrorCode::InvalidRequest);
-    assert!(refusal(&cluster, "m", &[(AUTOMATIC_FAILOVER, "off")]).contains("quorum upgrade"));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! A partition that gets a record each second, with the product's rule for its uploads. The points come a little
 //! irregularly, and then stop.
 
-use broker::tier::moment::{Patience, Wish};
+use broker_tier::moment::{Patience, Wish};
 use common::ids::Offset;
 
 use super::super::{Checked, Mutation, Play, require};

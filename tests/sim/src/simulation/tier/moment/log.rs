@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use broker::tier::moment::{InSnapshot, Note, Saved};
+use broker_tier::moment::{InSnapshot, Note, Saved};
 use common::ids::{CutId, LeaderEpoch, MetadataOffset, Offset};
 
 use super::super::{Mutation, Play};

@@ -4,7 +4,7 @@
 mod deadline;
 mod log;
 
-use broker::tier::moment::{Ending, Observed, Progress};
+use broker_tier::moment::{Ending, Observed, Progress};
 use common::ids::Offset;
 
 use self::log::{Entry, Kind, Log};
