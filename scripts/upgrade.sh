@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # upgrade.sh [OLD_PROGRAMS]     a rolling upgrade of two clusters under load, from the last release to this tree;
-#                               then each verb of that release against this tree's daemons
-# upgrade.sh --build [COMMIT]   only builds the last release or this one, and prints the folder of its programs
+#                               then each verb beside a site of that release
+# upgrade.sh --build            only builds the last release, and prints the folder of its programs
 # upgrade.sh --previous         only prints the commit of the last release
 #
 # OLD_PROGRAMS is a folder with kagami, kagami-broker and kagami-controller. Without that folder, the script builds the
@@ -11,7 +11,6 @@ set -euo pipefail
 root=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")/.." && pwd -P)
 programs=(kagami kagami-broker kagami-controller)
 previous=$(tail -n 1 "$root/tests/releases/commits")
-[ "${1:-}" != --build ] || previous=${2:-$previous}
 old=${XDG_CACHE_HOME:-$HOME/.cache}/kagami/releases/$previous
 die() { echo "upgrade.sh: $*" >&2; exit 1; }
 
@@ -33,7 +32,7 @@ build_previous() {
 case ${1:-} in
   --previous) echo "$previous"; exit ;;
   --build) build_previous; echo "$old"; exit ;;
-  -*) die "usage: upgrade.sh [OLD_PROGRAMS | --build [COMMIT] | --previous]" ;;
+  -*) die "usage: upgrade.sh [OLD_PROGRAMS | --build | --previous]" ;;
   '') build_previous ;;
   *) old=$1 ;;
 esac

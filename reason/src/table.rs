@@ -559,7 +559,6 @@ reason_codes! {
         so "These records are not copied to this cluster, so its consumers never see them."
         fix "if production runs in this cluster, move the remaining producers to it. The dry run of a failback shows \
             what becomes of their records.",
-    /// Stands beside the `SourceTakesWrites` of the same topic, which released programs read.
     TakenBack "taken_back" Fails Clients "the old source has taken over again"
         so "Production runs in the other cluster. This cluster still accepts writes, but production never sees them."
         fix "keep all clients away from this cluster, and make it a copy again with a failback." runbook "failback",

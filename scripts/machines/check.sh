@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # check.sh PACKAGE [CASE...]: runs a standby from this Debian package, on machines with real systemd, ssh and sudo.
 #   CASE             page, changes, upgrade or one-machine (default: all)
-#   KAGAMI_OLD_BIN   the three programs of version 0.5.0, for `upgrade` (default: built once, and kept in the cache)
+#   KAGAMI_OLD_BIN   the three programs of the last release, for `upgrade` (default: built once, and kept in the cache)
 #   KAGAMI_LOGS      a folder that gets the journals and logs of a case that fails
 # Needs root, cgroup v2, micromamba, and what scripts/setup.sh installs. docs/development/testing.md describes the test.
 set -euo pipefail

@@ -37,8 +37,6 @@ pub struct Sites {
     links: Vec<(&'static str, i32, Proxy)>,
     /// In front of each controller, if the site has `ClusterSpec::linked_quorum`.
     quorum_links: Vec<(&'static str, Proxy)>,
-    /// Another version of `kagami` than this tree's.
-    command: Option<PathBuf>,
 }
 
 /// A broker's `mirror.salvage.dir`.
@@ -82,11 +80,7 @@ impl Sites {
     /// For a test that starts its own clusters, and writes their cluster files.
     pub fn without_clusters() -> Result<Sites> {
         let directory = TempDir::with_prefix("kagami-sites-")?;
-        Ok(Sites { directory, links: Vec::new(), quorum_links: Vec::new(), command: None })
-    }
-
-    pub fn set_command(&mut self, program: Option<PathBuf>) {
-        self.command = program;
+        Ok(Sites { directory, links: Vec::new(), quorum_links: Vec::new() })
     }
 
     /// The cluster of a site, with its link and its cluster files. No node runs yet.
@@ -253,7 +247,7 @@ impl Sites {
         let named = line.split_whitespace().skip_while(|word| *word != "--cluster").nth(1);
         let site = if named == Some(PARIS) { PARIS } else { BERLIN };
         let said = TempDir::new_in(self.directory())?;
-        let program = self.command.clone().map_or_else(|| binary("kagami"), Ok)?;
+        let program = binary("kagami")?;
         let mut child = command
             .args(["-c", &format!("exec '{}' {line}", program.display())])
             .env("KAGAMI_CLUSTERS", self.cluster_files(site))

@@ -180,7 +180,7 @@ impl Finding {
     pub fn of_reasons<'a>(reasons: impl IntoIterator<Item = &'a DescribedReason>) -> Vec<Finding> {
         let mut all =
             Vec::from_iter(reasons.into_iter().filter(|reason| !is_note(reason)).map(Finding::from));
-        // For these topics, the advice to move the producers to this cluster would be the wrong way round.
+        // A broker of 0.7.0 tells both reasons, and the advice to move the producers here would be the wrong way round.
         let taken_back = all.iter().filter(|found| found.is(ReasonCode::TakenBack));
         let taken_back = BTreeSet::from_iter(taken_back.map(|found| found.topics.clone()));
         all.retain(|found| !(found.is(ReasonCode::SourceTakesWrites) && taken_back.contains(&found.topics)));

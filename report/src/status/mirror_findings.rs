@@ -251,11 +251,7 @@ impl MirrorStatus {
             let failback = Command::kagami("mirror failback").option("--from", from).with("--dry-run");
             failback.to(format!("shows what the failback would truncate in this cluster{doubt}"))
         });
-        let finding = Finding {
-            code: ReasonCode::SourceTakesWrites.name().to_owned(),
-            problem: format!("{source} has taken over again"),
-            ..found
-        };
+        let finding = Finding { problem: format!("{source} has taken over again"), ..found };
         let finding = finding
             .so(format!("Production runs at {source}. This cluster still accepts writes, but production never sees them."))
             .fix(format!("keep all clients away from {name}, and make it a copy of {source} with a failback."));

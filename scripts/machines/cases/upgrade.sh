@@ -1,24 +1,17 @@
 # shellcheck shell=bash
-# A standby of version 0.5.0 has got a fourth broker, which the others refuse. An upgrade and `apply` repair it.
+# A standby of the last release gets the new package, and `apply` restarts its nodes.
 
 begin ipv4 "$OLD_PACKAGE"
 new_machines "$OLD_PACKAGE" b1 b2 b3 b4
 hosts=berlin-b1.example.com,berlin-b2.example.com,berlin-b3.example.com
-describe_standby --controllers $hosts --brokers $hosts
+describe_standby --controllers $hosts --brokers $hosts,berlin-b4.example.com
 render_and_install() { kagami standby render berlin.toml && sh berlin/install.sh; } >>install.log
 
-step "a standby of version 0.5.0"
+step "a standby of the last release"
 render_and_install
 kagami standby connect berlin.toml --kafka-metadata __cluster_metadata-0 --yes >connect.log
 await_ready
-
-step "a new broker, in the way of that version"
-add_broker b4
-render_and_install
-eventually on b4 'systemctl is-active kagami-broker'
 add_wide_topic orders-wide
-has_replicas_behind() { [[ $(kagami status --cluster berlin -o json || true) == *'"under_replicated"'* ]]; }
-eventually has_replicas_behind
 
 step "an unattended upgrade"
 on b1 'echo "# Edited." | tee -a /etc/default/kagami >>/etc/kagami/clusters/local.properties'

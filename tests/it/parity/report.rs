@@ -125,23 +125,3 @@ async fn a_failover_over_http_leaves_one_report_for_all_interfaces_and_beyond_a_
     assert_eq!(Box::pin(ensure_all_show(&stage, &api, &operation, &report)).await?, text);
     Ok(())
 }
-
-#[tokio::test]
-async fn below_level_4_the_command_prints_its_own_report_and_http_says_that_none_is_kept() -> Result<()> {
-    const UNSAFE_DOWNGRADE: i8 = 3;
-    let mut stage = Stage::start(ClusterSpec::new(1, 1), spec(1)).await?;
-    let update = FeatureUpdateKey::default().with_feature(METADATA_FEATURE.into());
-    let update = update.with_max_version_level(3).with_upgrade_type(UNSAFE_DOWNGRADE);
-    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-    stage.berlin.call(request.into(), |answer| first_error(answer).map_or(0, |error| error.0)).await?;
-    stage.mirror(&[(TOPIC, 1), (OTHER, 1)]).await?;
-    let page = stage.sites.kagami(FAILOVER).await?;
-    ensure!(page.contains("complete up to") && page.contains("keeps no report"), "{page}");
-
-    let api = Api::of(&stage.berlin.cluster, 101);
-    let done = api.operate("POST /v1/mirrors/dr/operations", json!({"kind": "failover"}), "done").await?;
-    ensure!(done["report_state"] == "not_kept" && done["report"].is_null(), "{done:#}");
-    let kept = api.get("/v1/mirrors/dr/reports").await?;
-    assert_eq!(kept, json!({"are_kept": false, "is_pending": false, "reports": []}));
-    Ok(())
-}

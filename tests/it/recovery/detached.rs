@@ -58,13 +58,8 @@ async fn clone_of(original: &mut Side) -> Result<Side> {
 }
 
 #[tokio::test]
-async fn the_clone_of_a_strict_standby_leaves_production_alone_before_and_after_its_upgrade() -> Result<()> {
-    const UNSAFE_DOWNGRADE: i8 = 3;
+async fn the_clone_of_a_strict_standby_leaves_production_alone() -> Result<()> {
     let mut stage = Stage::start(spec(1), spec(1)).await?;
-    let update = FeatureUpdateKey::default().with_feature(METADATA_FEATURE.into());
-    let update = update.with_max_version_level(4).with_upgrade_type(UNSAFE_DOWNGRADE);
-    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-    stage.berlin.call(request.into(), |answer| first_error(answer).map_or(0, |error| error.0)).await?;
     add_listeners(&mut stage).await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
     stage.sites.kagami(STRICT).await?;
@@ -73,7 +68,6 @@ async fn the_clone_of_a_strict_standby_leaves_production_alone_before_and_after_
     let mut clone = clone_of(&mut stage.berlin).await?;
     let flag = format!("--bootstrap-server {}", clone.bootstrap());
     let at_clone = |line: &str| line.replace("--cluster berlin", &flag);
-    for is_upgraded in [false, true] {
         paris_is_undisturbed(&mut stage).await?;
         clone.await_end(ORDERS, 0, stage.paris.end(ORDERS, 0).await?).await?;
         stage.sites.kagami(&at_clone(&format!("{FAILOVER} --fence-source"))).await?;
@@ -84,15 +78,10 @@ async fn the_clone_of_a_strict_standby_leaves_production_alone_before_and_after_
         refused(&stage, &at_clone(STRICT), "detached").await?;
         let switchover = "mirror switchover --cluster berlin --from paris --accept-differences";
         refused(&stage, &at_clone(switchover), "detached").await?;
-        if !is_upgraded {
-            stage.sites.kagami(&at_clone("quorum upgrade --cluster berlin")).await?;
-        }
-    }
     paris_is_undisturbed(&mut stage).await?;
     let (_, status) = await_role(&stage, PARIS, "production").await?;
     ensure!(status["holds"].as_array().is_some_and(|holds| holds.len() == 1), "{status}");
-    stage.sites.kagami("status --cluster berlin --wait").await?;
-    refused(&stage, DETACH, "metadata level 5").await
+    stage.sites.kagami("status --cluster berlin --wait").await.map(drop)
 }
 
 #[tokio::test]

@@ -118,34 +118,6 @@ async fn listeners_that_could_mean_either_mirror_fail_the_status_until_they_name
 }
 
 #[tokio::test]
-async fn equal_names_need_level_5_and_the_upgrade_keeps_the_other_pairs() -> Result<()> {
-    let [shop, search] = both_called_dr(Listener::None);
-    let pay = Team { listener: Listener::ByName, ..PAY };
-    let (_room, mut company) = (room().await?, Company::start_at_level(&[shop, search, pay], 4, None).await?);
-    company.fail_over(2, false, Command).await?;
-    company.fail_back(&[2], Command).await?;
-    let told = company
-        .sites
-        .run("mirror switchover --cluster berlin --from paris --mirror dr --accept-differences")
-        .await?;
-    ensure!(told.code == 1 && told.errors.contains("needs metadata level 5"), "{told:?}");
-    for site in [PARIS, BERLIN] {
-        let flags = format!("--cluster {}", ["paris", "berlin"][site]);
-        let (status, upgrade) = (format!("status {flags}"), format!("quorum upgrade {flags}"));
-        let only_warns = |told: &Outcome| {
-            told.code == 0
-                && told.output.contains(ReasonCode::MirrorNameShared.text())
-                && told.output.contains(&upgrade)
-        };
-        company.sites.run_until(&status, only_warns).await?;
-        company.sites.kagami(&upgrade).await?;
-    }
-    company.check().await?;
-    company.carry_out(Move::Switchover, 0, Command).await?;
-    company.go_home(Http).await
-}
-
-#[tokio::test]
 async fn merged_pairs_fail_the_status_and_its_commands_part_them() -> Result<()> {
     let (_room, mut company) = (room().await?, Company::start(&[SHOP, PAY]).await?);
     company.check().await?;

@@ -132,27 +132,6 @@ async fn the_printed_failover_sets_the_fence_that_its_user_was_not_allowed_to_or
 }
 
 #[tokio::test]
-async fn the_printed_failback_follows_a_source_that_has_taken_over_again_without_a_notice() -> Result<()> {
-    const UNSAFE_DOWNGRADE: i8 = 3;
-    let mut stage = Stage::small().await?;
-    // With roles, the finding `superseded` would take the place of `taken_back`.
-    for side in [&mut stage.paris, &mut stage.berlin] {
-        let update = FeatureUpdateKey::default().with_feature(METADATA_FEATURE.into());
-        let update = update.with_max_version_level(ROLES_LEVEL - 1).with_upgrade_type(UNSAFE_DOWNGRADE);
-        let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-        side.call(request.into(), |answer| first_error(answer).map_or(0, |error| error.0)).await?;
-    }
-    stage.mirror(&[("orders", 1)]).await?;
-    stage.sites.kagami(FAILOVER).await?;
-    stage.sites.kagami("mirror failback --cluster paris --from berlin --yes").await?;
-    stage.sites.kagami("mirror failover --cluster paris --all").await?;
-    stage.paris.write("orders", 0, batch(&values("production", 3))).await?;
-    await_status(&stage.sites, BERLIN, |status| status.to_string().contains("taken_back")).await?;
-    repair(&stage.sites, BERLIN, "source_takes_writes").await?;
-    stage.caught_up("orders", 0).await.map(drop)
-}
-
-#[tokio::test]
 async fn the_printed_commands_of_a_preview_end_a_pause_and_name_a_missing_leader() -> Result<()> {
     let berlin = ClusterSpec::new(1, 2).with("default.replication.factor", "1");
     let mut stage = Stage::start(ClusterSpec::new(1, 1), berlin).await?;

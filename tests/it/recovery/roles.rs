@@ -217,35 +217,3 @@ async fn a_superseded_site_refuses_to_unsync_also_when_the_link_is_down() -> Res
     stage.sites.kagami(&format!("{UNSYNC} --despite-failover")).await?;
     stage.paris.write(ORDERS, 0, batch(&["alone"])).await.map(drop)
 }
-
-#[tokio::test]
-async fn the_upgrade_opens_and_closes_no_listener() -> Result<()> {
-    const UNSAFE_DOWNGRADE: i8 = 3;
-    let mut stage = Stage::small().await?;
-    for side in [&mut stage.paris, &mut stage.berlin] {
-        let update = FeatureUpdateKey::default().with_feature(METADATA_FEATURE.into());
-        let update = update.with_max_version_level(3).with_upgrade_type(UNSAFE_DOWNGRADE);
-        let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-        side.call(request.into(), |answer| first_error(answer).map_or(0, |error| error.0)).await?;
-    }
-    add_listeners(&mut stage).await?;
-    await_open_at(&stage.paris.cluster, Some(&stage.berlin.cluster)).await?;
-    stage.mirror(&[(ORDERS, 1)]).await?;
-    switch_over(&stage).await?;
-    let logs = || [&stage.paris, &stage.berlin].map(listener_log);
-    let before = eventually("both listeners have changed", LIMIT, || async {
-        let [paris, berlin] = logs();
-        let ends_with = |log: &[String], words: &str| log.last().is_some_and(|line| line.contains(words));
-        Ok((ends_with(&paris, "sent away") && ends_with(&berlin, "is open")).then_some([paris, berlin]))
-    })
-    .await?;
-
-    for (site, role) in [(PARIS, "standby"), (BERLIN, "production")] {
-        stage.sites.kagami(&format!("quorum upgrade --cluster {site}")).await?;
-        let is_stored = |status: &Value| roles(status) == [role] && status["roles"][0]["generation"] == 0;
-        await_status(&stage.sites, site, is_stored).await?;
-    }
-    await_open_at(&stage.berlin.cluster, Some(&stage.paris.cluster)).await?;
-    assert_eq!(logs(), before);
-    Ok(())
-}

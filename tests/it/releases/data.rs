@@ -13,7 +13,7 @@ use super::{bucket, mirror_state};
 use crate::support::{LIMIT, Side, TOPIC_RESOURCE, batch};
 
 #[test]
-fn the_released_level_is_that_of_the_last_release() -> Result<()> {
+fn the_floor_is_the_level_of_the_last_release() -> Result<()> {
     assert_eq!(Interface::of(commits().last().context("no release")?)?.level, Some(FLOOR_LEVEL));
     Ok(())
 }
@@ -60,7 +60,8 @@ async fn open_and_upgrade(commit: &str) -> Result<()> {
     }
     for side in [&*berlin, &*paris] {
         await_equal_metadata(side).await?;
-        kagami(side, "status --wait").await?;
+        let status = kagami(side, "status --wait").await?;
+        ensure!(status.contains(&format!("metadata level {FLOOR_LEVEL}")), "{status}");
         kagami(side, "quorum upgrade").await?;
     }
 

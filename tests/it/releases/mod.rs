@@ -6,6 +6,7 @@ mod backup_run;
 mod bucket;
 mod data;
 pub mod fixture;
+mod floor;
 mod interface;
 mod migration;
 mod mirror_state;

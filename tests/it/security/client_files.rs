@@ -234,36 +234,6 @@ async fn all_problems_of_a_client_file_are_named_at_once_and_no_secret_is() -> R
 }
 
 #[tokio::test]
-async fn what_an_older_broker_would_refuse_waits_for_the_upgrade() -> Result<()> {
-    const UNSAFE_DOWNGRADE: i8 = 3;
-    let desk = Desk::start().await?;
-    let update = FeatureUpdateKey::default().with_feature(text(METADATA_FEATURE));
-    let update = update.with_max_version_level(2).with_upgrade_type(UNSAFE_DOWNGRADE);
-    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-    let answer = desk.here.client(Protocol::Plaintext, "admin")?.call_any(request.into(), i16::MAX).await?;
-    ensure!(first_error(&answer).is_none(), "{answer:?}");
-    desk.write("plain", desk.plain() + "security.protocol=sasl_ssl\nssl.enabled.protocols=TLSv1.2,TLSv1")?;
-    desk.write("large", desk.plain() + "ssl.truststore.location=many-cas.pem")?;
-    desk.mirror("create --mirror old --source plain").await?.success("create")?;
-    let lines = [
-        "create --mirror large --source large",
-        "create --mirror counted --source plain --topic orders{1,3}",
-        "alter --mirror old --config mirror.acl.include=TOPIC;*;*;*;User:CN=a,OU=b",
-    ];
-    for line in lines {
-        let told = desk.mirror(line).await?;
-        ensure!(told.code == 1 && told.errors.contains("kagami quorum upgrade"), "{line}: {told:?}");
-    }
-    desk.run(&format!("quorum upgrade --bootstrap-server {}", desk.here.cluster.bootstrap()))
-        .await?
-        .success("up")?;
-    for line in lines {
-        eventually(line, LIMIT, || async { desk.mirror(line).await?.success(line).map(Some) }).await?;
-    }
-    desk.here.client(Protocol::Plaintext, "admin")?.await_leaders("orders", 1).await.map(drop)
-}
-
-#[tokio::test]
 async fn each_entry_that_fits_no_topic_gets_a_warning() -> Result<()> {
     let desk = Desk::start().await?;
     desk.write("paris", desk.plain())?;

@@ -224,22 +224,3 @@ async fn the_end_of_a_chain_warns_of_the_start_point_and_follows_it_back() -> Re
     berlin.set_config(MIRROR_RESOURCE, DR, "mirror.start.offset", "earliest").await?;
     holds(&rome, TOPIC, 0, 0..12).await
 }
-
-#[tokio::test]
-async fn the_keys_need_metadata_level_3() -> Result<()> {
-    const UNSAFE_DOWNGRADE: i8 = 3;
-    let mut side = Side::start(ClusterSpec::new(1, 1)).await?;
-    let update = FeatureUpdateKey::default().with_feature(METADATA_FEATURE.into());
-    let update = update.with_max_version_level(2).with_upgrade_type(UNSAFE_DOWNGRADE);
-    side.call(UpdateFeaturesRequest::default().with_feature_updates(vec![update]).into(), |_| 0).await?;
-    let source = side.bootstrap();
-    for config in [
-        ("mirror.start.offset", "latest"),
-        ("mirror.start.skip.old.format", TOPIC),
-        ("mirror.start.exempt.topics", TOPIC),
-    ] {
-        let (code, why) = side.try_create_mirror(Some(DR), &[("bootstrap.servers", &source), config]).await?;
-        ensure!(code == ErrorCode::UnsupportedVersion, "{config:?}: {code:?} {why:?}");
-    }
-    Ok(())
-}

@@ -166,27 +166,6 @@ async fn a_deletion_behind_the_history_is_named_and_stops_a_switchover_until_it_
 }
 
 #[tokio::test]
-async fn a_source_that_records_no_deletions_leaves_the_operator_a_command_for_the_copy() -> Result<()> {
-    const UNSAFE_DOWNGRADE: i8 = 3;
-    let mut stage = Stage::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
-    let update = FeatureUpdateKey::default().with_feature(METADATA_FEATURE.into());
-    let update = update.with_max_version_level(3).with_upgrade_type(UNSAFE_DOWNGRADE);
-    stage
-        .berlin
-        .call(UpdateFeaturesRequest::default().with_feature_updates(vec![update]).into(), |_| 0)
-        .await?;
-    History::new().write(&mut stage.paris, TOPIC, &[]).await?;
-    let own = "--config mirror.topic.properties.exclude=retention.ms";
-    stage.sites.kagami(&format!("{CREATE} --topic {TOPIC} {own}")).await?;
-    holds(&stage.berlin, TOPIC, 0, 0..12).await?;
-    stage.sites.kagami("status --cluster berlin --wait").await?;
-    stage.sites.kagami(SWITCHOVER).await?;
-    stage.berlin.delete_records(TOPIC, 0, 5).await?;
-    delete_as_advised(&mut stage, ReasonCode::OlderRecordsKept, "offsets 0 to 4 of partition 0").await?;
-    holds(&stage.paris, TOPIC, 0, 5..12).await
-}
-
-#[tokio::test]
 async fn no_site_advises_against_the_retention_that_the_small_site_has_chosen() -> Result<()> {
     const EXCLUDE: &str = "--config mirror.topic.properties.exclude";
     let small = ClusterSpec::new(1, 1).with("log.retention.ms", &(48 * HOUR_MS).to_string());

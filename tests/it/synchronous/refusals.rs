@@ -75,27 +75,6 @@ async fn a_topic_has_one_synchronous_copy() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn both_clusters_need_metadata_level_3() -> Result<()> {
-    const UNSAFE_DOWNGRADE: i8 = 3;
-    let downgrade = message!(UpdateFeaturesRequest {
-        feature_updates: [feature: METADATA_FEATURE.into(), max_version_level: 2, upgrade_type: UNSAFE_DOWNGRADE]
-    });
-    for old in [PARIS, BERLIN] {
-        let mut stage = Stage::small().await?;
-        let side = if old == PARIS { &mut stage.paris } else { &mut stage.berlin };
-        let error = |answer: &Response| first_error(answer).map_or(0, |(code, _)| code);
-        let answer = side.call(downgrade.clone().into(), error).await?;
-        ensure!(error(&answer) == 0, "{answer:?}");
-        stage.mirror(&[(ORDERS, 1)]).await?;
-        ensure_refused(&stage, &format!("mirror alter --cluster berlin {STRICT}"), "quorum upgrade")
-            .await
-            .context(old)?;
-        assert_eq!(sync_at_berlin(&stage).await?["state"], "off");
-    }
-    Ok(())
-}
-
 async fn await_secured_sync(here: &Secured, is_wanted: impl Fn(&Value) -> bool) -> Result<()> {
     eventually("the state of the mirror", LIMIT, || async {
         let status: Value =

@@ -358,16 +358,11 @@ async fn rebuilt_and_restored_topics_keep_the_defaults_of_the_lost_brokers() -> 
 }
 
 #[tokio::test]
-async fn a_point_of_level_4_loses_nothing_by_a_guess_and_expired_records_can_be_kept() -> Result<()> {
-    const UNSAFE_DOWNGRADE: i8 = 3;
+async fn a_rebuild_names_the_topics_whose_records_have_expired_and_they_can_be_kept() -> Result<()> {
     let s3 = S3::start()?;
     let _room = slots::take(&[&spec(&s3, 1)]).await?;
     let mut old = Side::launch(spec(&s3, 1).with("log.retention.check.interval.ms", "3600000"))?;
     old.await_start().await?;
-    let update = FeatureUpdateKey::default().with_feature(text(METADATA_FEATURE));
-    let update = update.with_max_version_level(4).with_upgrade_type(UNSAFE_DOWNGRADE);
-    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-    old.call(request.into(), |answer| first_error(answer).map_or(0, |error| error.0)).await?;
     old.client.create_topic(TOPIC, 1, 1, EVICTING).await?;
     let written = fill(&mut old, TOPIC, "old", 1).await?;
     old.client.create_topic("brief", 1, 1, &[EVICTING[0], ("retention.ms", "1")]).await?;
@@ -383,11 +378,11 @@ async fn a_point_of_level_4_loses_nothing_by_a_guess_and_expired_records_can_be_
     let slow = machines(new().with("remote.log.store.timeout.ms", "1100"))?;
     let (_, output, errors) = command(&slow, &["--dry-run"])?;
     ensure!(errors.contains("Checked the objects of 2 of 2 partitions."), "{output}{errors}");
-    ensure!(output.contains("retention.ms=-1") && output.contains("kagami topic alter"), "{output}");
+    ensure!(output.contains("kagami topic alter"), "{output}");
 
     let (cluster, told) = rebuilt::format(new(), &[])?;
     let (mut side, told) = (Side::of(cluster), &told["rebuilt"]);
-    assert_eq!(json!([told["unlimited_topics"], told["expired_topics"]]), json!([[TOPIC], ["brief"]]));
+    assert_eq!(told["expired_topics"], json!(["brief"]));
     side.restart(101)?;
     let alter = format!(
         "topic alter --topic brief --config retention.ms=-1 --bootstrap-controller {}",

@@ -111,33 +111,6 @@ async fn an_add_with_only_the_consent_to_cut_is_refused_in_the_wrong_direction()
 }
 
 #[tokio::test]
-async fn the_histories_decide_for_a_failover_from_before_the_upgrade() -> Result<()> {
-    const UNSAFE_DOWNGRADE: i8 = 3;
-    let mut stage = Stage::small().await?;
-    let update = FeatureUpdateKey::default().with_feature(text(METADATA_FEATURE));
-    let update = update.with_max_version_level(2).with_upgrade_type(UNSAFE_DOWNGRADE);
-    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-    stage.berlin.call(request.into(), |answer| first_error(answer).map_or(0, |error| error.0)).await?;
-    split(&mut stage).await?;
-    let Stage { sites, paris, berlin } = &mut stage;
-    assert_eq!(
-        [consent(paris, BACK).await?, consent(berlin, DR).await?],
-        [ErrorCode::None, ErrorCode::UnsupportedVersion]
-    );
-    for next in ["quorum upgrade --cluster berlin", "mirror failback --cluster paris --from berlin --yes"] {
-        ensure_refused(paris, addition(BACK), ReasonCode::UnknownDirection.text()).await?;
-        let swapped = sites.run("mirror failback --cluster berlin --from paris --topic orders --yes").await?;
-        ensure!(swapped.code == 1 && swapped.errors.contains("made berlin writable"), "{swapped:?}");
-        sites.kagami(next).await?;
-    }
-
-    // That failback has given the topic a chain on both sides.
-    fail_over(paris, BACK).await?;
-    ensure_refused(paris, addition(BACK), ReasonCode::WrongDirection.text()).await?;
-    copy(berlin, DR, failback(DR, Force::No)).await
-}
-
-#[tokio::test]
 async fn the_copy_of_a_copy_follows_a_failover_and_then_succeeds_both_clusters() -> Result<()> {
     let spec = || ClusterSpec::new(1, 1);
     let _room = slots::take(&[&spec(), &spec(), &spec()]).await?;

@@ -16,7 +16,6 @@ mod idle_groups;
 mod logins;
 mod manual;
 mod matrix;
-mod merged_pairs;
 mod mirror_kafka;
 mod mirror_kagami;
 pub(crate) mod mirroring;
@@ -91,8 +90,6 @@ pub enum Occasion {
     RoundTrips,
     /// In scripts/upgrade.sh, which .ci/release calls.
     Upgrade,
-    /// In .ci/release, with the programs of version 0.4.0.
-    OlderUpgrade,
     /// In .ci/slow.
     Slow,
 }
@@ -104,7 +101,6 @@ impl Occasion {
             Occasion::Release => release_scenarios(),
             Occasion::RoundTrips => round_trip_scenarios(),
             Occasion::Upgrade => upgrade_scenarios(),
-            Occasion::OlderUpgrade => older_upgrade_scenarios(),
             Occasion::Slow => slow_scenarios(),
         }
     }
@@ -239,15 +235,7 @@ fn round_trip_scenarios() -> Vec<Scenario> {
 fn upgrade_scenarios() -> Vec<Scenario> {
     scenarios! {
         "rolling-upgrade", 900, Whole, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version";
-        "released-verbs", 600, Shared, released_verbs::each_verb_of_the_last_release_works, "the previous version's command and metadata level with these daemons";
-    }
-}
-
-/// The states that only a fault of version 0.4.0 can leave behind.
-fn older_upgrade_scenarios() -> Vec<Scenario> {
-    scenarios! {
-        "released-merged-pairs", 400, Shared, merged_pairs::the_status_parts_pairs_that_the_last_release_has_merged, "two pairs of mirrors that version 0.4.0 has merged are parted as the status advises";
-        "released-way-home", 300, Shared, round_trip::salvaging::a_copy_that_the_last_release_has_left_waiting_goes_on, "a copy that version 0.4.0 has left without room after a switchover to Kafka 4.4 goes on";
+        "released-verbs", 600, Shared, released_verbs::each_verb_of_the_last_release_works, "each verb at the previous version's metadata level, and beside a site of that version";
     }
 }
 

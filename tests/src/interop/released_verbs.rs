@@ -1,8 +1,6 @@
-//! Each verb of the last release, against this version's daemons: by the released command, by this version's command
-//! while the metadata level is still the release's, and between two clusters of which only one is upgraded.
-//! `scripts/upgrade.sh` runs this scenario.
+//! Each verb of the last release, while the metadata level is still the release's, and between two clusters of which
+//! only one is upgraded. `scripts/upgrade.sh` runs this scenario.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -37,28 +35,24 @@ enum Daemons {
 
 struct Site {
     cluster: Cluster,
-    command: PathBuf,
 }
 
 pub async fn each_verb_of_the_last_release_works() -> Result<()> {
-    let (released, new) = (old_programs()?.join("kagami"), binary("kagami")?);
-    for (name, command, [paris, berlin]) in [
-        ("the released command, the newest level", &released, [Daemons::New; 2]),
-        ("the released command, the released level", &released, [Daemons::NewAtReleasedLevel; 2]),
-        ("the new command, the released level", &new, [Daemons::NewAtReleasedLevel; 2]),
-        ("the new command, a released source", &new, [Daemons::Released, Daemons::New]),
-        ("the new command, a released copy", &new, [Daemons::New, Daemons::Released]),
+    for (name, [paris, berlin]) in [
+        ("the released level", [Daemons::NewAtReleasedLevel; 2]),
+        ("a released source", [Daemons::Released, Daemons::New]),
+        ("a released copy", [Daemons::New, Daemons::Released]),
     ] {
         let sites = || async {
-            anyhow::Ok((Site::start(command, paris).await?, Site::start(command, berlin).await?))
+            anyhow::Ok((Site::start(paris).await?, Site::start(berlin).await?))
         };
         Box::pin(there_and_back(sites().await?)).await.context(name)?;
         Box::pin(strictly_there(sites().await?)).await.context(name)?;
         note(&format!("{name}: each verb works"));
     }
-    let sites = (Site::start(&released, Daemons::New).await?, Site::start(&released, Daemons::New).await?);
-    Box::pin(rehearse(sites)).await.context("a rehearsal with the released command")?;
-    note("a rehearsal with the released command stops no producer at the source");
+    let sites = (Site::start(Daemons::New).await?, Site::start(Daemons::New).await?);
+    Box::pin(rehearse(sites)).await.context("a rehearsal")?;
+    note("a rehearsal stops no producer at the source");
     Ok(())
 }
 
@@ -137,7 +131,7 @@ async fn strictly_there((ref paris, ref berlin): (Site, Site)) -> Result<()> {
 }
 
 impl Site {
-    async fn start(command: &Path, daemons: Daemons) -> Result<Site> {
+    async fn start(daemons: Daemons) -> Result<Site> {
         let programs = (daemons == Daemons::Released).then(old_programs).transpose()?;
         let spec = ClusterSpec { programs, ..ClusterSpec::new(1, 1) };
         let (cluster, mut client) = mirroring::start(spec.with("broker.session.timeout.ms", "9000")).await?;
@@ -152,12 +146,12 @@ impl Site {
                 "{answer:?}"
             );
         }
-        Ok(Site { cluster, command: command.to_owned() })
+        Ok(Site { cluster })
     }
 
     async fn kagami(&self, lines: &[&str]) -> Result<()> {
         for line in lines {
-            let mut command = Command::new(&self.command);
+            let mut command = Command::new(binary("kagami")?);
             command.args(line.split(' ')).args(["--bootstrap-server", &self.cluster.bootstrap()]);
             Box::pin(run(line, command, LIMIT)).await?.success(line)?;
         }
@@ -166,7 +160,7 @@ impl Site {
 
     async fn await_role(&self, role: &str) -> Result<()> {
         eventually(&format!("the role {role}"), LIMIT, || async {
-            let mut command = Command::new(&self.command);
+            let mut command = Command::new(binary("kagami")?);
             command.args(["status", "-o", "json", "--bootstrap-server", &self.cluster.bootstrap()]);
             let status: serde_json::Value =
                 serde_json::from_str(&Box::pin(run("status", command, LIMIT)).await?.output)?;

@@ -38,8 +38,6 @@ const CHECKED_HERE_TOO: [ReasonCode; 5] = [
     ReasonCode::ClientsLoseAccess,
 ];
 
-const TAKEN_BACK: &str = "it has taken over again. Keep the clients away from here, and fail back here";
-
 /// A finding holds only for the association under which the source was asked.
 type Key = (TopicId, Option<Association>);
 
@@ -217,25 +215,20 @@ impl Findings {
             .filter(|(of, _)| !(source_is_standby && self.taken_back.contains(&of.0)));
         let writes = writes.filter_map(|(of, beyond)| {
             let topic = current(of).filter(|topic| !is_pushed(image, topic))?;
-            let reasons = match is_production_there && self.taken_back.contains(&topic.id) {
-                true => vec![
-                    Reason::new(ReasonCode::SourceTakesWrites, TAKEN_BACK),
-                    Reason::new(ReasonCode::TakenBack, ""),
-                ],
-                false => vec![
-                    beyond
-                        .reason(now_ms)
-                        .map(|reason| graded(reason, topic))
-                        .filter(|it| !(is_outdated && it.code == ReasonCode::LeftAtSource))?,
-                ],
+            let reason = match is_production_there && self.taken_back.contains(&topic.id) {
+                true => Reason::new(ReasonCode::TakenBack, ""),
+                false => beyond
+                    .reason(now_ms)
+                    .map(|reason| graded(reason, topic))
+                    .filter(|it| !(is_outdated && it.code == ReasonCode::LeftAtSource))?,
             };
-            Some(Vec::from_iter(reasons.into_iter().map(|reason| reason.of_topic(topic.name.clone()))))
+            Some(reason.of_topic(topic.name.clone()))
         });
         let skipped = self.skipped_before.iter().filter(|_| has_active_patterns(image, mirror));
         // The source of a detached mirror is meant to accept writes.
         let is_attached = !image.is_detached(mirror);
         chain
-            .chain(writes.flatten().filter(|_| is_attached))
+            .chain(writes.filter(|_| is_attached))
             .chain(self.silence_in_drill(drill_of(image, mirror), now_ms))
             .chain(skipped.cloned())
             .chain(self.left_behind.reasons(image, mirror, now_ms).into_iter().filter(|_| is_attached))

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
-use common::metadata::features::METADATA_FEATURE;
+use common::metadata::features::{FLOOR_LEVEL, METADATA_FEATURE};
 use common::security::authority::{Authority, Holder};
 use common::security::node_name::NodeName;
 use kagami_tests::client::text;
@@ -153,9 +153,9 @@ impl Operator {
             }
             ["controller", node, "is", "lost"] => lose_controller(berlin, node.parse()?)?,
             ["the", "broker's", "snapshot", "is", "copied"] => copy_snapshot(&self.stage, 1).await?,
-            ["berlin", "is", "at", "level", "1"] => {
+            ["berlin", "is", "at", "the", "level", "of", "the", "last", "release"] => {
                 let update = FeatureUpdateKey::default().with_feature(text(METADATA_FEATURE));
-                let update = update.with_max_version_level(1).with_upgrade_type(UNSAFE_DOWNGRADE);
+                let update = update.with_max_version_level(FLOOR_LEVEL).with_upgrade_type(UNSAFE_DOWNGRADE);
                 let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
                 berlin
                     .call(request.into(), |response| first_error(response).map_or(0, |error| error.0))

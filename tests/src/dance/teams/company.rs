@@ -53,36 +53,17 @@ pub struct Company {
 
 impl Company {
     pub async fn start(teams: &[Team]) -> Result<Company> {
-        let mut company = Company::format(teams, None).await?;
+        let mut company = Company::format(teams).await?;
         company.configure_listeners()?;
         Sites::launch(&mut company.clusters.each_mut()).await?;
         company.create_mirrors().await?;
         Ok(company)
     }
 
-    /// `programs` is a folder with those of another version.
-    pub async fn start_at_level(teams: &[Team], level: i16, programs: Option<PathBuf>) -> Result<Company> {
-        const UNSAFE_DOWNGRADE: i8 = 3;
-        let mut company = Company::format(teams, programs).await?;
-        Sites::launch(&mut company.clusters.each_mut()).await?;
-        for site in [0, 1] {
-            let update = FeatureUpdateKey::default().with_feature(METADATA_FEATURE.into());
-            let update = update.with_max_version_level(level).with_upgrade_type(UNSAFE_DOWNGRADE);
-            let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-            let answer = company.client(site).call_any(request.into(), 1).await?;
-            ensure!(first_error(&answer).is_none(), "{answer:?}");
-        }
-        // The role of a listener would have prevented the downgrade.
-        company.restart().await?;
-        company.create_mirrors().await?;
-        Ok(company)
-    }
-
-    async fn format(teams: &[Team], programs: Option<PathBuf>) -> Result<Company> {
+    async fn format(teams: &[Team]) -> Result<Company> {
         let spec = || {
             let host = ports::cluster_host();
-            let spec = ClusterSpec { programs: programs.clone(), ..ClusterSpec::new(1, 1) };
-            spec.at(&host).with("admin.listener", &format!("{host}:8{{id}}"))
+            ClusterSpec::new(1, 1).at(&host).with("admin.listener", &format!("{host}:8{{id}}"))
         };
         let mut sites = Sites::without_clusters()?;
         let clusters = [

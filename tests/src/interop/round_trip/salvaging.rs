@@ -198,31 +198,6 @@ async fn a_copy_that_waits_for_room_goes_on_by_the_advice(kafka: Kafka) -> Resul
     await_copy(&trip, topic).await
 }
 
-/// Version 0.4.0 saves all that it has pushed, and its command does not take its own advice.
-pub async fn a_copy_that_the_last_release_has_left_waiting_goes_on() -> Result<()> {
-    let (_running, kafka) = shared_kafka(NEWEST).await?;
-    let mut trip =
-        Trip::start_as(&kafka, ClusterSpec { programs: Some(old_programs()?), ..berlin() }).await?;
-    let committed = trip.topic("committed", 1, &[]).await?;
-    let _small = full_after_check(&trip, committed)?;
-    let Some((aborted, _disk)) = pushed_without_room(&trip).await? else { return Ok(()) };
-    trip.berlin.write(committed, 0, &large(), 1).await?;
-    trip.await_pushed(committed).await?;
-    let first = trip.sites.spawn(GO_HOME)?;
-    let advice = await_advice(&trip).await?;
-    drop(first);
-
-    trip.cluster.set_programs(None);
-    for node in [trip.cluster.controllers(), trip.cluster.brokers()].concat() {
-        trip.cluster.kill(node)?;
-        trip.cluster.start_node(node)?;
-    }
-    trip.await_state(committed, "MIRRORING").await?;
-    trip.await_state(aborted, "PREPARING").await?;
-    trip.succeed(&advice).await?;
-    await_copy(&trip, aborted).await
-}
-
 async fn a_whole_copy_that_waits_for_room_goes_on_by_the_advice(kafka: Kafka) -> Result<()> {
     let trip = Trip::start(&kafka).await?;
     trip.topic("old", 1, &[]).await?;
