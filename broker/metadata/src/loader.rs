@@ -27,7 +27,7 @@ use tokio::task::JoinError;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Streaming};
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 use super::controller_channel::ControllerChannel;
 use super::controllers::Controller;

@@ -42,10 +42,8 @@ impl Cleaning {
                 tasks.spawn(format!("log-cleaner-{number}"), worker);
             }
         }
-        let (token, scrub) = (
-            tasks.shutdown_token(),
-            scrubbing::scrub_for_ever(logs.clone(), config.clone(), metadata.clone()),
-        );
+        let (token, scrub) =
+            (tasks.shutdown_token(), scrubbing::scrub_for_ever(logs.clone(), config.clone()));
         tasks.spawn("log-scrub", async move {
             token.run_until_cancelled(scrub).await;
         });

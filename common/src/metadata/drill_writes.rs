@@ -24,7 +24,7 @@ pub enum OffsetWriter {
 }
 
 /// An undo lowers the offsets of a test, and keeps them. The consumers of a test often outlive the undo.
-pub fn is_left_by_test(image: &MetadataImage, topic: &TopicImage, writer: OffsetWriter) -> bool {
+pub fn is_left_by_test(topic: &TopicImage, writer: OffsetWriter) -> bool {
     let undo = topic.mirror.as_ref().filter(|of| of.undo && !of.removed);
     match (undo, writer) {
         (Some(undo), OffsetWriter::Client(began)) => began < Some(undo.association.0),

@@ -349,7 +349,7 @@ fn validate_map(
             for (key, value) in changed {
                 common::config::broker::validate_broker_config(key, Some(value), per_broker)
                     .map_err(refusal)?;
-                super::moves::check_config(image, key, value, per_broker)?;
+                super::moves::check_config(key, value, per_broker)?;
             }
             min_isr::check_change(&resource.name, current, next)
         }

@@ -153,7 +153,7 @@ pub fn restore(image: &MetadataImage, settings: &ControlSettings) -> Vec<Metadat
 #[cfg(test)]
 mod tests {
     use common::ids::TopicIdPartition;
-    use common::metadata::features::METADATA_FEATURE;
+
     use common::metadata::operations::{OperationTopic, Progress, Step};
     use common::metadata::record::{ConfigResourceType, PartitionChange, PartitionRegistration};
     use common::names::{OFFSETS_TOPIC, TRANSACTION_TOPIC};

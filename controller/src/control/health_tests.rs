@@ -1,4 +1,3 @@
-use common::metadata::features::METADATA_FEATURE;
 use common::metadata::operations::Progress;
 
 use super::*;

@@ -12,12 +12,7 @@ use super::reassignment::is_reassigning;
 use super::result::refuse;
 
 /// For each changed key of a broker, or of all brokers.
-pub(super) fn check_config(
-    image: &MetadataImage,
-    key: &str,
-    value: &str,
-    per_broker: bool,
-) -> Result<(), ControlError> {
+pub(super) fn check_config(key: &str, value: &str, per_broker: bool) -> Result<(), ControlError> {
     let is_id = |item: &str| item.trim().parse::<i32>().is_ok_and(|id| id >= 0);
     let problem = if key != DRAINED_BROKERS && key != REASSIGNMENT_RATE {
         return Ok(());

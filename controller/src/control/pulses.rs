@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::config::pulses::{PULSE_TIMEOUT_MS, PulseTimes};
 use common::ids::{BrokerId, MetadataOffset};
-use common::metadata::features::METADATA_FEATURE;
 use common::metadata::operations::{State, Step};
 use common::metadata::silent_brokers::SILENT_BROKERS_LEVEL;
 use common::metadata::{MetadataImage, MetadataRecord};
@@ -263,7 +262,7 @@ impl Pulses {
     /// The brokers that a failover fences before their sessions lapse (rules.md#failover-waits-for-a-lease).
     pub fn given_up(&self, image: &MetadataImage, active_since_ms: u64, now_ms: u64) -> Vec<BrokerId> {
         let (mut silent, mut steady, mut is_held_up) = (Vec::new(), 0, false);
-        for (id, broker) in image.brokers.iter().filter(|(_, broker)| !broker.fenced) {
+        for (id, _) in image.brokers.iter().filter(|(_, broker)| !broker.fenced) {
             let Some(trace) = self.brokers.get(id) else { continue };
             // An earlier active controller may have renewed the lease after it was deposed.
             let known_since_ms = active_since_ms.min(self.silent_since_ms(image, *id).unwrap_or(u64::MAX));

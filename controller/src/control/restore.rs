@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use common::ids::{BrokerId, PartitionEpoch, ProducerId, Term};
+use common::ids::{BrokerId, PartitionEpoch, Term};
 use common::metadata::{History, MetadataImage};
 use raft_log::recovery::StoppedVoter;
 use thiserror::Error;

@@ -36,12 +36,6 @@ mod tests {
     use crate::control::testing::*;
     use crate::control::topic::{TopicRef, delete_topics, topic_records};
 
-    fn at_level(level: i16) -> MetadataImage {
-        let mut image = with_brokers(&[1]);
-        replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level }]);
-        image
-    }
-
     fn delete_at(image: &mut MetadataImage, id: u128, epoch: i32) {
         let low = registration(&[1], &[1], Some(1));
         let high = PartitionRegistration { leader_epoch: LeaderEpoch(epoch), ..low.clone() };
@@ -62,11 +56,10 @@ mod tests {
 
     #[test]
     fn a_high_epoch_stays_with_its_topic_id() {
-        // The level, the epoch of the deleted topic, and the first epoch of another topic.
-        for (level, epoch, other) in [(2, 1_500_000, 0), (2, 10_000, 10_001), (1, 1_500_000, 1_500_001)] {
-            let mut image = at_level(level);
+        // The epoch of the deleted topic, and the first epoch of another topic.
+        for (epoch, other) in [(1_500_000, 0), (10_000, 10_001)] {
+            let mut image = with_brokers(&[1]);
             delete_at(&mut image, 1, epoch);
-            assert!(snapshot::fits_level(&image, level));
             assert_eq!(snapshot::read(&snapshot::write(&image)).unwrap(), image);
             assert_eq!(starts_at(&image, 1), [epoch + 1; 2]);
             assert_eq!(starts_at(&image, 2), [other; 2]);
@@ -75,7 +68,7 @@ mod tests {
 
     #[test]
     fn a_full_table_shares_its_lowest_epoch_and_forgets_none() {
-        let mut image = at_level(2);
+        let mut image = with_brokers(&[1]);
         let record = |number| MetadataRecord::HighEpoch {
             topic_id: topic_id(100 + number as u128),
             leader_epoch: LeaderEpoch(50_000 + number as i32),

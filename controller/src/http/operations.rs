@@ -33,7 +33,6 @@ use super::status::ask_brokers;
 use super::synchronous::Transactions;
 use super::verdict::{MirrorStatus, reason_of_operation};
 use super::{Client, blocked, incomplete, known, reports};
-use crate::control::mirror::sides::detachment;
 
 pub const LONGEST_WAIT_MS: i32 = 10_000;
 const MAKES_DRILL_FINAL: &str = "the whole drill becomes a real failover. What its tests wrote stays, unless an `undo` \

@@ -6,7 +6,6 @@ use axum::Json;
 use axum::extract::{Extension, Path};
 use kagami_mirror::status::failover_report::shown::{Keeping, entry_of, reports_in};
 use kagami_report::json::FailoverReport;
-use protocol::ErrorCode;
 use protocol::mirror::{DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse};
 use serde::Serialize;
 use tokio::time::timeout;

@@ -120,13 +120,13 @@ impl Heir {
     }
 }
 
-/// What a user can set who may only create a mirror. Patterns, ACL rules and a synchronous mode need more permissions.
-/// The newest keys also need a metadata level that the other cluster may lack.
+/// What a user can set who may only create a mirror. Patterns, ACL rules, users, quotas and a synchronous mode need more
+/// permissions, and the keys that refer to them stay behind too.
 pub fn modest(first: &Keys) -> Keys {
     let mut modest = first.clone();
     modest.retain(|key, _| ![topics::INCLUDE, topics::EXCLUDE].contains(&key.as_str()));
     modest.retain(|key, _| !synchronous::KEYS.contains(&key.as_str()));
-    modest.retain(|key, _| !KEYS_OF_LEVEL_4.contains(&key.as_str()));
+    modest.retain(|key, _| ![users::INCLUDE, users::EXCLUDE, quotas::INCLUDE].contains(&key.as_str()));
     modest.remove(own_retention::TOPICS);
     modest.remove(settings::EXCLUDE);
     modest.remove(acls::CHECK_EXCLUDE);

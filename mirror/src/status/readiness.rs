@@ -73,7 +73,7 @@ pub fn judge(facts: Facts<'_>) -> Vec<DescribedReason> {
                 let copy = facts.image.topic(topic.topic_name.as_str());
                 reason.command = copy.and_then(|copy| restore_command(facts.image, copy));
             }
-            reasons.push(DescribedReason { more, ..reported(&reason) });
+            reasons.push(DescribedReason { more, ..reason.reported() });
         }
     }
     reasons

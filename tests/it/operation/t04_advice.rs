@@ -46,6 +46,8 @@ fn no_text_advises_what_deletes_the_only_copy() -> Result<()> {
         "mirror/src",
         "report/src",
         "cli/src",
+        "cli/backup/src",
+        "cli/support/src",
     ] {
         let mut sources = Vec::new();
         files(&root.join(program), "rs", &mut sources)?;

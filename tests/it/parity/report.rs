@@ -1,15 +1,11 @@
 //! The report of a failover, through every interface.
 
 use anyhow::{Context, Result, ensure};
-use common::metadata::features::METADATA_FEATURE;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::json_schema;
 use kagami_tests::transactional::commit_behind_an_open_transaction;
-use protocol::messages::UpdateFeaturesRequest;
-use protocol::messages::update_features_request::FeatureUpdateKey;
-use protocol::outcome::first_error;
 use serde_json::{Value, json};
 
 use super::TOPIC;

@@ -19,7 +19,6 @@ fn line(code: ReasonCode) -> String {
         Severity::Warns => "warns",
         Severity::Notes => "notes",
     };
-    let level = if code.has_level() { format!(" from level {}", row.level) } else { String::new() };
     let words = if row.problem == code.text() { String::new() } else { format!(" (\"{}\")", code.text()) };
     let runbook = match row.runbook {
         "" => String::new(),
@@ -29,7 +28,7 @@ fn line(code: ReasonCode) -> String {
     let explains =
         if effects.is_empty() { String::new() } else { format!(" Explains {}.", effects.join(", ")) };
     let Row { problem, so, fix, .. } = row;
-    format!("| `{}` | {effect}{level} | {problem}{words} | {so}{explains} | {fix}{runbook} |\n", code.name())
+    format!("| `{}` | {effect} | {problem}{words} | {so}{explains} | {fix}{runbook} |\n", code.name())
 }
 
 fn section(question: Option<Question>) -> String {

@@ -1,13 +1,9 @@
 //! A clone and a detached copy leave production alone (ADR 123).
 
 use anyhow::{Result, ensure};
-use common::metadata::features::METADATA_FEATURE;
 use kagami_tests::bootstrap_listeners::await_open_at;
 use kagami_tests::sites::{BERLIN, PARIS};
 use kagami_tests::status::{await_status, await_sync, roles};
-use protocol::messages::UpdateFeaturesRequest;
-use protocol::messages::update_features_request::FeatureUpdateKey;
-use protocol::outcome::first_error;
 use serde_json::{Value, json};
 
 use super::Stage;
@@ -68,16 +64,16 @@ async fn the_clone_of_a_strict_standby_leaves_production_alone() -> Result<()> {
     let mut clone = clone_of(&mut stage.berlin).await?;
     let flag = format!("--bootstrap-server {}", clone.bootstrap());
     let at_clone = |line: &str| line.replace("--cluster berlin", &flag);
-        paris_is_undisturbed(&mut stage).await?;
-        clone.await_end(ORDERS, 0, stage.paris.end(ORDERS, 0).await?).await?;
-        stage.sites.kagami(&at_clone(&format!("{FAILOVER} --fence-source"))).await?;
-        clone.write(ORDERS, 0, batch(&["of the test"])).await?;
-        await_open_at(&stage.paris.cluster, Some(&clone.cluster)).await?;
-        paris_is_undisturbed(&mut stage).await?;
-        stage.sites.kagami(&at_clone(&format!("{FAILOVER} --undo"))).await?;
-        refused(&stage, &at_clone(STRICT), "detached").await?;
-        let switchover = "mirror switchover --cluster berlin --from paris --accept-differences";
-        refused(&stage, &at_clone(switchover), "detached").await?;
+    paris_is_undisturbed(&mut stage).await?;
+    clone.await_end(ORDERS, 0, stage.paris.end(ORDERS, 0).await?).await?;
+    stage.sites.kagami(&at_clone(&format!("{FAILOVER} --fence-source"))).await?;
+    clone.write(ORDERS, 0, batch(&["of the test"])).await?;
+    await_open_at(&stage.paris.cluster, Some(&clone.cluster)).await?;
+    paris_is_undisturbed(&mut stage).await?;
+    stage.sites.kagami(&at_clone(&format!("{FAILOVER} --undo"))).await?;
+    refused(&stage, &at_clone(STRICT), "detached").await?;
+    let switchover = "mirror switchover --cluster berlin --from paris --accept-differences";
+    refused(&stage, &at_clone(switchover), "detached").await?;
     paris_is_undisturbed(&mut stage).await?;
     let (_, status) = await_role(&stage, PARIS, "production").await?;
     ensure!(status["holds"].as_array().is_some_and(|holds| holds.len() == 1), "{status}");

@@ -2,14 +2,12 @@
 
 use anyhow::{Result, ensure};
 use common::metadata::commands::KEPT_COMMANDS;
-use kagami_mirror::reason::ReasonCode;
 use kagami_tests::client::text;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::dance::teams::Interface::{Command, Http};
 use kagami_tests::dance::teams::{Company, Listener, Move, Team};
 use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
-use kagami_tests::process::Outcome;
 use kagami_tests::proxy::Link;
 use protocol::messages::IncrementalAlterConfigsRequest;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};

@@ -1,7 +1,6 @@
 //! The commands that findings print run as printed. Other tests do the same for the states that they reach anyway.
 
 use anyhow::{Context, Result, ensure};
-use common::metadata::features::METADATA_FEATURE;
 use kagami_mirror::reason::ReasonCode;
 use kagami_tests::bootstrap_listeners;
 use kagami_tests::cluster::ClusterSpec;
@@ -11,9 +10,6 @@ use kagami_tests::proxy::Link;
 use kagami_tests::remedy::command_below;
 use kagami_tests::sites::{BERLIN, PARIS, Sites};
 use kagami_tests::status::{await_status, await_sync};
-use protocol::messages::UpdateFeaturesRequest;
-use protocol::messages::update_features_request::FeatureUpdateKey;
-use protocol::outcome::first_error;
 use serde_json::{Value, json};
 
 use super::Stage;

@@ -3,23 +3,18 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use common::metadata::features::METADATA_FEATURE;
 use kagami_tests::bootstrap_listeners::{self, await_open_at};
 use kagami_tests::cluster::copy_directory;
-use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
 use kagami_tests::proxy::Link;
 use kagami_tests::sites::{BERLIN, PARIS};
 use kagami_tests::status::{await_status, await_sync, roles};
-use protocol::messages::UpdateFeaturesRequest;
-use protocol::messages::update_features_request::FeatureUpdateKey;
-use protocol::outcome::first_error;
 use serde_json::{Value, json};
 
 use super::remedies::run_remedies;
 use super::{DR, Stage};
 use crate::http_api::{Api, spec};
-use crate::support::{LIMIT, MIRROR_RESOURCE, Side, Wanted, batch};
+use crate::support::{MIRROR_RESOURCE, Side, Wanted, batch};
 
 const ORDERS: &str = "orders";
 const NODES: [i32; 2] = [1, 101];

@@ -69,8 +69,8 @@ async fn ensure_exits(side: &mut Side, node: i32, peer: &str) -> Result<()> {
 async fn ensure_whole_at_floor(side: &mut Side, topic: &str) -> Result<()> {
     start(side).await?;
     assert_eq!(values(side, topic).await?[..2], ["a", "b"]);
-    let described = kagami(side, "quorum upgrade --dry-run").await?;
-    ensure!(described.contains(&format!("{METADATA_FEATURE}: {FLOOR_LEVEL} ")), "{described}");
+    let status = kagami(side, "status").await.unwrap_or_else(|unhealthy| format!("{unhealthy:#}"));
+    ensure!(status.contains(&format!("metadata level {FLOOR_LEVEL}")), "{status}");
     Ok(())
 }
 
@@ -120,7 +120,8 @@ async fn the_raise_goes_on_after_a_kill() -> Result<()> {
 fn only_the_migration_names_a_level_up_to_the_floor() -> Result<()> {
     const MIGRATION: [&str; 3] = ["features.rs", "floor.rs", "first_release.rs"];
     let gate = regex::Regex::new(r"(?:LEVEL: i16 =|metadata_level\(\) [<>=]=?) (\d+)")?;
-    let mut folders = Vec::from(["common", "mirror", "report", "controller", "broker", "cli"].map(|it| root().join(it)));
+    let mut folders =
+        Vec::from(["common", "mirror", "report", "controller", "broker", "cli"].map(|it| root().join(it)));
     let (mut gates, mut old) = (0, Vec::new());
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {

@@ -2,14 +2,12 @@
 
 use std::fs;
 
-use common::metadata::features::METADATA_FEATURE;
 use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::idle_groups;
 use kagami_tests::transactional::{Producer, Version, read_committed};
 use protocol::ErrorCode;
+use protocol::messages::CreatePartitionsRequest;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use protocol::messages::update_features_request::FeatureUpdateKey;
-use protocol::messages::{CreatePartitionsRequest, UpdateFeaturesRequest};
 
 use super::*;
 use crate::failover::t02_documented::words;

@@ -1,9 +1,6 @@
 //! Records that only the old source has outlive the retention, the deletions and the gaps of the new source.
 
-use common::metadata::features::METADATA_FEATURE;
 use kagami_tests::group_offset::GroupOffset;
-use protocol::messages::UpdateFeaturesRequest;
-use protocol::messages::update_features_request::FeatureUpdateKey;
 
 use super::sides::started_at_the_end;
 use super::*;

@@ -1,18 +1,13 @@
 //! What would stop paris by mistake, or would promise what cannot be kept, is refused with a reason.
 
-use common::metadata::features::METADATA_FEATURE;
 use common::names::MIRROR_COMMITS_PREFIX;
 use common::security::acl::{Acl, Operation, Pattern, Resource};
 use kagami_tests::acls;
-use kagami_tests::message;
 use kagami_tests::process::Outcome;
 use kagami_tests::rights::requests::{create_acls, delete_acl};
 use kagami_tests::secured::mirror::{SecuredMirror, admin, rights};
 use kagami_tests::secured::{Protocol, Secured, SecuredSpec};
 use kagami_tests::transactional::{Producer, Version};
-use protocol::Response;
-use protocol::messages::UpdateFeaturesRequest;
-use protocol::outcome::first_error;
 
 use super::*;
 use crate::failover::t02_documented::words;

@@ -4,7 +4,6 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use common::metadata::features::METADATA_FEATURE;
 use kagami_tests::client::text;
 use kagami_tests::cluster::{Cluster, ClusterSpec};
 use kagami_tests::eventually::eventually;
@@ -12,8 +11,7 @@ use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::rebuild::{self as rebuilt, command, machines, report};
 use kagami_tests::s3::{Call, Fault, Rule, S3};
 use protocol::ErrorCode;
-use protocol::messages::update_features_request::FeatureUpdateKey;
-use protocol::messages::{GroupId, OffsetFetchRequest, UpdateFeaturesRequest};
+use protocol::messages::{GroupId, OffsetFetchRequest};
 use protocol::outcome::first_error;
 use serde_json::{Value, json};
 

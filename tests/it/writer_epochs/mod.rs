@@ -2,7 +2,6 @@
 
 use anyhow::{Context, Result, ensure};
 use common::config::mirror::failback::TRUNCATION_ENABLE;
-use common::metadata::features::METADATA_FEATURE;
 use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::sides::direction::Force;
 use kagami_tests::client::{Client, text, topic_name};
@@ -11,8 +10,6 @@ use kagami_tests::eventually::eventually;
 use kagami_tests::salvage;
 use kagami_tests::sites::{BERLIN, salvage_directory};
 use protocol::ErrorCode;
-use protocol::messages::UpdateFeaturesRequest;
-use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::mirror::add_topics_to_mirror::TopicState;
 use protocol::mirror::{AddTopicsToMirrorRequest, LastMirroredOffsetsRequest, last_mirrored_offsets};
 use protocol::outcome::first_error;

@@ -9,7 +9,6 @@ use common::mirror_state::MirrorState;
 use tracing::{info, warn};
 
 use crate::lag::{Lag, Silence};
-use crate::record::Heard;
 use crate::state::{MirrorEffect, MirrorEvent, MirrorPartition, Moment, StoreError};
 use crate::view::{MirrorView, Now, Seen};
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use common::ids::BrokerId;
 use common::metadata::MetadataImage;
 use common::metadata::witness::Agreement;
-use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::synchronous::witness::claims::WitnessView;
 use kagami_mirror::synchronous::witness::handover::Admission;
 use kagami_mirror::synchronous::witness::lookout::{Lookout, UNSURVEYED};

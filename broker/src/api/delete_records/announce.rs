@@ -2,13 +2,10 @@
 //! such deletions, and must tell them from the source's expiry (ADR 76, ADR 138).
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::config::mirror::own_retention;
 use common::ids::*;
-use common::metadata::image::PartitionImage;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
 use tracing::warn;
 

@@ -37,7 +37,7 @@ use broker_coordinator::search;
 use broker_log::Disk;
 use broker_metadata::topic_config_sources;
 use broker_mirroring::metadata_sync::acls::uncopied::{not_checked, source_has_acls};
-use broker_mirroring::metadata_sync::{coverage, findings, topics};
+use broker_mirroring::metadata_sync::{coverage, findings};
 use broker_mirroring::source::access::{self, ClusterOperations, Standby};
 use broker_mirroring::source::reassignments::count_staying_replicas;
 use broker_mirroring::source::{SourceClient, SourceMetadata, SourceSettings, policy, start_survey, survey};

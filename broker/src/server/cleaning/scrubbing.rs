@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use tracing::{error, info, warn};
 
 use broker_log::{LogManager, Scrub, ScrubCheckpoint};
-use broker_metadata::{DynamicBrokerConfig, MetadataCache};
+use broker_metadata::DynamicBrokerConfig;
 
 /// A broker that has just started needs its disks to catch up.
 const FIRST_PAUSE: Duration = Duration::from_secs(600);
@@ -32,11 +32,7 @@ struct Scrubbing {
     progressed: Notify,
 }
 
-pub async fn scrub_for_ever(
-    logs: Arc<LogManager>,
-    config: Arc<DynamicBrokerConfig>,
-    metadata: Arc<MetadataCache>,
-) {
+pub async fn scrub_for_ever(logs: Arc<LogManager>, config: Arc<DynamicBrokerConfig>) {
     let clock = logs.scrub_progress.lock().clock.clone();
     let scrubbing = Scrubbing { logs, config, clock, progressed: Notify::new() };
     tokio::join!(scrubbing.keep_reading(), scrubbing.keep_saving());

@@ -8,9 +8,7 @@ use common::metadata::{MetadataImage, snapshot};
 use common::process::concurrent::spawn_blocking;
 
 use super::compression::compress;
-use super::format::{
-    COMPRESSED_VERSION, FIRST_VERSION, Lists, Needs, PointError, PointName, Summary, assemble, encode_needs,
-};
+use super::format::{COMPRESSED_VERSION, Lists, Needs, PointError, PointName, Summary, assemble};
 use super::reading::{Base, StoredPoint};
 use crate::store::Store;
 

@@ -1,7 +1,6 @@
 //! LastMirroredOffsets: tells a former source how far this cluster had copied before its failover, so that a failback
 //! knows where to truncate. The quorum first confirms that no other controller is active.
 
-use common::config::mirror::own_retention;
 use common::ids::TopicId;
 use common::service::Call;
 use common::service::gate::Denied;

@@ -6,13 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use common::config::mirror::acls::{
-    CHECK_EXCLUDE, SOURCE_ALLOWS_EVERYONE, SOURCE_SUPER_USERS, SOURCE_SUPER_USERS_LEVEL,
-};
-use common::config::mirror::purpose::PURPOSE;
-use common::config::mirror::settings::EXCLUDE as EXCLUDED_SETTINGS;
-use common::config::mirror::start::EXEMPT_TOPICS;
-use common::config::mirror::synchronous::{self, AUTOMATIC_FAILOVER, SyncSettings};
+use common::config::mirror::acls::{SOURCE_SUPER_USERS, SOURCE_SUPER_USERS_LEVEL};
+use common::config::mirror::synchronous::{self, SyncSettings};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
 use common::config::mirror::{own_retention, redirecting_key};
 use common::metadata::mirror_mode::MirrorMode;

@@ -23,17 +23,16 @@ fn commit(image: &mut MetadataImage, mut records: Vec<MetadataRecord>) {
     replay(image, records);
 }
 
-fn set_level(image: &mut MetadataImage, level: i16) {
-    commit(image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level }]);
-}
-
 fn set_id(image: &mut MetadataImage, id: &str) {
     commit(image, vec![MetadataRecord::Cluster { cluster_id: id.into() }]);
 }
 
-fn standby(level: i16) -> MetadataImage {
+fn standby() -> MetadataImage {
     let mut image = with_brokers(&[1, 2, 3]);
-    set_level(&mut image, level);
+    commit(
+        &mut image,
+        vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: FLOOR_LEVEL }],
+    );
     set_id(&mut image, "original");
     add_mirror(&mut image, "m", Some("source"));
     add_topic(&mut image, "copy", topic_id(1), vec![registration(&[1], &[1], Some(1))]);
@@ -57,23 +56,21 @@ fn action(image: &MetadataImage) -> RoleAction {
 
 #[test]
 fn a_clone_repeats_neither_the_confirmation_nor_the_notice_of_its_original() {
-    for level in [4, 5] {
-        for of_original in [RoleAction::Confirm, RoleAction::Notice] {
-            let mut image = standby(level);
-            if of_original == RoleAction::Notice {
-                run(&mut image, Kind::Failover, false).unwrap();
-            }
-            assert_eq!(action(&image), of_original);
-            set_id(&mut image, "clone");
-            assert_eq!(action(&image), RoleAction::Look);
-            assert!(image.roles.own.is_empty() && snapshot::fits_level(&image, level));
+    for of_original in [RoleAction::Confirm, RoleAction::Notice] {
+        let mut image = standby();
+        if of_original == RoleAction::Notice {
+            run(&mut image, Kind::Failover, false).unwrap();
         }
+        assert_eq!(action(&image), of_original);
+        set_id(&mut image, "clone");
+        assert_eq!(action(&image), RoleAction::Look);
+        assert!(image.roles.own.is_empty());
     }
 }
 
 #[test]
 fn a_clone_forgets_what_its_original_does_at_kafka_and_starts_nothing_there() {
-    let mut image = standby(4);
+    let mut image = standby();
     run(&mut image, Kind::SwitchoverFromKafka, false).unwrap();
     let fence = BorrowChange {
         topic: "copy".into(),
@@ -111,10 +108,10 @@ fn a_clone_forgets_what_its_original_does_at_kafka_and_starts_nothing_there() {
 
 #[test]
 fn an_upgraded_clone_stays_detached_when_its_history_has_moved_on() {
-    let mut image = standby(2);
-    set_id(&mut image, "clone");
-    assert_eq!(mark_after_upgrade(&image), []);
-    set_level(&mut image, FLOOR_LEVEL);
+    let mut image = standby();
+    // An old release has left only this entry.
+    let entry = history::done(&image, &Asker::default(), 5, "m", SEPARATE, "");
+    commit(&mut image, vec![entry]);
     let marks = mark_after_upgrade(&image);
     commit(&mut image, marks);
     for _ in 0..KEPT_COMMANDS {
@@ -126,16 +123,15 @@ fn an_upgraded_clone_stays_detached_when_its_history_has_moved_on() {
 }
 
 #[test]
-fn detaching_is_refused_below_its_level_and_during_a_switchover() {
-    assert_eq!(run(&mut standby(4), Kind::Failover, true).unwrap_err().code, ErrorCode::UnsupportedVersion);
-    let mut image = standby(5);
+fn detaching_is_refused_during_a_switchover() {
+    let mut image = standby();
     run(&mut image, Kind::SwitchoverCopy, false).unwrap();
     assert_eq!(run(&mut image, Kind::Failover, true).unwrap_err().reason.code, ReasonCode::OperationConflict);
 }
 
 #[test]
 fn a_clone_drops_the_automatic_failover_with_its_synchronous_mode() {
-    let mut image = standby(5);
+    let mut image = standby();
     for (key, value) in [(super::MODE, "strict"), (super::AUTOMATIC_FAILOVER, "on")] {
         set_config(&mut image, super::ConfigResourceType::Mirror, "m", key, Some(value));
     }

@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use common::config::tiering::{
-    REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE, SYSTEM_ENABLE, UPLOAD_DEADLINE, belongs_to_site,
-};
+use common::config::tiering::{REMOTE_STORAGE_ENABLE, SYSTEM_ENABLE, belongs_to_site};
 use common::config::{TopicConfig, TopicConfigSources};
 use common::ids::TopicIdPartition;
 use common::metadata::image::{ConfigMap, TopicImage};

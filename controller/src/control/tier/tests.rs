@@ -8,11 +8,12 @@ use common::metadata::snapshot;
 use common::metadata::tier::*;
 use protocol::error_code::ErrorCode::{
     FencedLeaderEpoch, InconsistentClusterId, InvalidConfig, InvalidRequest, InvalidUpdateVersion,
-    OffsetMovedToTieredStorage, PolicyViolation, ResourceNotFound, TopicAlreadyExists, UnsupportedVersion,
+    OffsetMovedToTieredStorage, PolicyViolation, ResourceNotFound, TopicAlreadyExists,
 };
 use raft_log::recovery::TERMS_SKIPPED;
 
 use super::*;
+use crate::control::activation;
 use crate::control::config::{AlterResource, Change, incremental_alter};
 use crate::control::mirror::topics::cut::{CutRequest, cut};
 use crate::control::mirror::topics::from_source;
@@ -20,7 +21,6 @@ use crate::control::testing::{
     self, Numbers, add_mirror, add_topic, registration, set_config, set_mirror_name, topic_id, with_brokers,
 };
 use crate::control::topic::{NewTopic, create_topics};
-use crate::control::{activation, feature};
 
 const LEADER: BrokerId = BrokerId(1);
 const URL: &str = "s3://tier/here";

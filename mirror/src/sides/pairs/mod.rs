@@ -19,8 +19,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::names::is_valid_topic_name;
 use protocol::mirror::alter_fence::TopicStanding;
 
-use crate::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
-
 /// The source's mirrors that copy from this cluster, or have taken over from it.
 #[derive(Clone, Debug, Default)]
 pub struct SourceMirrors {

@@ -1,6 +1,5 @@
 //! What a coordinator with a witness learns from its rounds.
 
-use common::metadata::features::METADATA_FEATURE;
 use common::metadata::record::BrokerRegistration;
 use common::metadata::witness::{Agreement, Folder, Mode, Offer, Settings, Term};
 use common::mirror_state::MIRROR_STATE_TOPIC;

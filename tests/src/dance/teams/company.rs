@@ -1,14 +1,9 @@
 //! Two sites with one mirror for each team, and what must hold for each team after each change of sides.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use common::metadata::features::METADATA_FEATURE;
 use protocol::ErrorCode;
-use protocol::messages::UpdateFeaturesRequest;
-use protocol::messages::update_features_request::FeatureUpdateKey;
-use protocol::outcome::first_error;
 use serde_json::Value;
 
 use crate::client::Client;

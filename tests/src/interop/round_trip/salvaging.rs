@@ -9,10 +9,9 @@ use tempfile::TempDir;
 
 use super::operations::ended;
 use super::trip::{FAIL_BACK, GO_HOME};
-use super::{Case, Kafka, LIMIT, NEWEST, Trip, shared_kafka};
+use super::{Case, Kafka, LIMIT, Trip};
 use crate::cluster::ClusterSpec;
 use crate::eventually::eventually;
-use crate::interop::upgrade::old_programs;
 use crate::s3::S3;
 use crate::small_disk::SmallDisk;
 use crate::transactional::{Producer, Version};

@@ -37,7 +37,7 @@ impl GroupShard {
                     return true;
                 }
                 let committed = offsets.and_then(|offsets| offsets.get(told.partition_index));
-                !committed.is_some_and(|committed| is_left_by_test(image, topic, writer(&committed)))
+                !committed.is_some_and(|committed| is_left_by_test(topic, writer(&committed)))
             });
         }
     }

@@ -93,7 +93,7 @@ pub fn check_configs(
 
 #[cfg(test)]
 mod tests {
-    use common::metadata::features::METADATA_FEATURE;
+    use common::metadata::features::{FLOOR_LEVEL, METADATA_FEATURE};
     use common::metadata::quotas::{Entity, Name, Quota};
     use common::metadata::snapshot;
     use common::security::acl::Policy;

@@ -1,5 +1,5 @@
 use common::ids::*;
-use common::metadata::features::METADATA_FEATURE;
+use common::metadata::features::{FLOOR_LEVEL, METADATA_FEATURE};
 use common::metadata::operations::Kind;
 use common::metadata::record::{ConfigResourceType, CutKind};
 use common::metadata::snapshot;
@@ -45,9 +45,12 @@ fn add_copy(image: &mut MetadataImage, id: u128, name: &str) {
     make_cut(image, name, CutKind::Preparing);
 }
 
-fn with_copy(level: i16) -> MetadataImage {
+fn with_copy() -> MetadataImage {
     let mut image = with_brokers(&[1, 2, 3]);
-    replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level }]);
+    replay(
+        &mut image,
+        vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: FLOOR_LEVEL }],
+    );
     add_mirror(&mut image, "m", Some("source"));
     add_copy(&mut image, 1, "copy");
     image
@@ -84,7 +87,7 @@ fn source(image: &MetadataImage) -> Option<&str> {
 
 #[test]
 fn a_change_of_source_takes_all_copies_or_none() {
-    let mut image = with_copy(4);
+    let mut image = with_copy();
     let outdated = started(&mut image, 1).unwrap();
     add_copy(&mut image, 2, "late");
     apply(&mut image, &outdated);
@@ -105,7 +108,7 @@ fn a_change_of_source_takes_all_copies_or_none() {
 
 #[test]
 fn a_repeated_change_of_source_begins_no_new_association() {
-    let mut image = with_copy(4);
+    let mut image = with_copy();
     let change = started(&mut image, 1).unwrap();
     apply(&mut image, &change);
     let before = first_partition(&image, "copy");
@@ -118,10 +121,9 @@ fn a_repeated_change_of_source_begins_no_new_association() {
 }
 
 #[test]
-fn a_change_of_source_needs_its_level_and_a_mirror_at_rest() {
-    assert_eq!(started(&mut with_copy(3), 1).unwrap_err().code, ErrorCode::UnsupportedVersion);
+fn a_change_of_source_needs_a_mirror_at_rest() {
     let refusal = |change: &dyn Fn(&mut MetadataImage)| {
-        let mut image = with_copy(4);
+        let mut image = with_copy();
         change(&mut image);
         started(&mut image, 1).unwrap_err().reason.code
     };
@@ -140,7 +142,7 @@ fn a_change_of_source_needs_its_level_and_a_mirror_at_rest() {
 
 #[test]
 fn a_failover_in_the_middle_of_a_change_of_source_cuts_and_records_nothing() {
-    let mut image = with_copy(4);
+    let mut image = with_copy();
     let change = started(&mut image, 1).unwrap();
     apply(&mut image, &change);
     set_mirror_name(&mut image, "copy", "m.removed");
@@ -164,7 +166,7 @@ fn a_third_cluster_gets_no_config_acl_or_log_start_of_a_drill() {
     use protocol::messages::describe_configs_request::DescribeConfigsResource;
     use protocol::messages::{DescribeAclsResponse, DescribeConfigsRequest, DescribeConfigsResponse};
 
-    let rome = with_copy(4);
+    let rome = with_copy();
     let withholds = |berlin: &MetadataImage, asker: &str| {
         let resource = DescribeConfigsResource::default().with_resource_name("copy".into());
         let request =
@@ -180,7 +182,7 @@ fn a_third_cluster_gets_no_config_acl_or_log_start_of_a_drill() {
         [None, Some(true), Some(false)]
             .map(|older| is_log_start_withheld(berlin.topic("copy").unwrap(), 0, || older))
     };
-    let mut berlin = with_copy(4);
+    let mut berlin = with_copy();
     assert_eq!((withholds(&berlin, "rome"), log_starts(&berlin)), ([false; 2], [false; 3]));
 
     let mut drilling = berlin.clone();

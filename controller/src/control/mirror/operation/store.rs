@@ -7,7 +7,6 @@ use common::config::mirror::mirror_config_def;
 use common::metadata::commands::CommandResult;
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, Progress, State, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::sides::role;
 use kagami_mirror::synchronous::claim::claim_of_operation;
 use protocol::mirror::alter_fence::LONGEST_NAME;
 use uuid::Uuid;

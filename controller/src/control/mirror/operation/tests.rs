@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use common::config::mirror::topics::{INCLUDE, has_active_patterns};
-use common::metadata::features::METADATA_FEATURE;
+use common::metadata::features::{FLOOR_LEVEL, METADATA_FEATURE};
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::operations::{Kind, OperationTopic, Progress};
 use common::metadata::record::ConfigResourceType;
@@ -18,9 +18,12 @@ use crate::control::mirror::history::Asker;
 use crate::control::testing::*;
 
 /// Mirror `m` copies `copy`, and `own` takes writes.
-fn mirrored(level: i16) -> MetadataImage {
+fn mirrored() -> MetadataImage {
     let mut image = with_brokers(&[1, 2, 3]);
-    replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level }]);
+    replay(
+        &mut image,
+        vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: FLOOR_LEVEL }],
+    );
     add_mirror(&mut image, "m", Some("source"));
     for (id, name) in [(1, "copy"), (2, "own")] {
         add_topic(&mut image, name, topic_id(id), vec![registration(&[1], &[1], Some(1))]);
@@ -47,25 +50,9 @@ fn started(image: &mut MetadataImage, id: u128, kind: Kind) -> Result<MirrorOper
 }
 
 #[test]
-fn a_failover_needs_no_level() {
-    for level in 1..=3 {
-        let mut image = mirrored(level);
-        assert_eq!(started(&mut image, 1, Kind::Failback).is_ok(), level == 3);
-        let failover = started(&mut image, 2, Kind::Failover).unwrap();
-        assert!(image.topic("copy").unwrap().is_failover_accepted());
-        assert!(snapshot::fits_level(&image, level));
-        assert_eq!(
-            find(&image, failover.id).map(|found| found.topics),
-            (level > 1).then_some(failover.topics)
-        );
-        assert_eq!(snapshot::read(&snapshot::write(&image)).unwrap().operations, image.operations);
-    }
-}
-
-#[test]
 fn only_a_dry_run_warns_of_a_source_that_cannot_be_fenced() {
     use common::metadata::roles::{HeardRole, RoleAnswer};
-    let mut image = mirrored(4);
+    let mut image = mirrored();
     let answer = RoleAnswer {
         cluster_id: "source".into(),
         may_alter: true,
@@ -95,7 +82,7 @@ fn only_a_dry_run_warns_of_a_source_that_cannot_be_fenced() {
 
 #[test]
 fn a_driver_that_has_missed_a_step_changes_nothing() {
-    let mut image = mirrored(3);
+    let mut image = mirrored();
     let failback = started(&mut image, 1, Kind::Failback).unwrap();
     let late = || StepProposal { apply: true, ..failback.proposal() };
     assert!(decide(&image, |deciding| take_step(deciding, "m", late())).is_ok());
@@ -106,7 +93,7 @@ fn a_driver_that_has_missed_a_step_changes_nothing() {
 
 #[test]
 fn a_failover_replaces_a_failback_and_no_undo_joins_a_failover() {
-    let mut image = mirrored(3);
+    let mut image = mirrored();
     let failback = started(&mut image, 1, Kind::Failback).unwrap();
     let failover = started(&mut image, 2, Kind::Failover).unwrap();
     assert_eq!(find(&image, failback.id).unwrap().progress.state, State::Cancelled);
@@ -140,7 +127,7 @@ fn waiting_add(
 
 #[test]
 fn waiting_operations_block_only_their_own_class_and_never_a_failover() {
-    let mut image = mirrored(3);
+    let mut image = mirrored();
     set_config(&mut image, ConfigResourceType::Mirror, "m", "bootstrap.servers", Some("source:9092"));
     for (first, validate_only) in [(100, true), (300, false)] {
         (first..first + 100).for_each(|id| waiting_add(&mut image, id, 1, validate_only).unwrap());
@@ -154,7 +141,7 @@ fn waiting_operations_block_only_their_own_class_and_never_a_failover() {
 
 #[test]
 fn large_dry_runs_share_a_limit_that_a_small_one_passes() {
-    let mut image = mirrored(3);
+    let mut image = mirrored();
     let mut admitted = |id, topics| waiting_add(&mut image, id, topics, true).map_err(|refusal| refusal.code);
     assert_eq!([admitted(1, 50_000), admitted(2, 50_000)], [Ok(()), Ok(())]);
     assert_eq!([admitted(3, 5_000), admitted(4, 10)], [Err(ErrorCode::PolicyViolation), Ok(())]);
@@ -163,7 +150,7 @@ fn large_dry_runs_share_a_limit_that_a_small_one_passes() {
 
 #[test]
 fn a_dry_run_ends_by_itself_and_sooner_if_it_only_waits() {
-    let mut image = mirrored(3);
+    let mut image = mirrored();
     for (id, validate_only) in [(1, true), (2, true), (3, false)] {
         waiting_add(&mut image, id, 1, validate_only).unwrap();
     }
@@ -183,7 +170,10 @@ fn a_dry_run_ends_by_itself_and_sooner_if_it_only_waits() {
 /// `a` and `b` take writes, and `m` is the mirror back, with patterns.
 fn before_switchover() -> MetadataImage {
     let mut image = with_brokers(&[1, 2, 3]);
-    replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: 3 }]);
+    replay(
+        &mut image,
+        vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: FLOOR_LEVEL }],
+    );
     add_mirror(&mut image, "m", Some("copy"));
     set_config(&mut image, ConfigResourceType::Mirror, "m", INCLUDE, Some(".*"));
     for (id, name) in [(1, "a"), (2, "b")] {
@@ -264,7 +254,7 @@ fn a_reverse_mirror_inherits_only_what_the_caller_could_have_set() {
     use common::security::acl::{Acl, Operation, Origin, Policy};
     use kagami_mirror::operation::reverse_configs::{Heir, Keys, inheritable, inheritance, keys_of};
 
-    let mut image = mirrored(4);
+    let mut image = mirrored();
     add_mirror(&mut image, "back", Some("copy"));
     let mut records = vec![crate::control::mirror::topics::pause_and_drill::of_reverse_mirror("back")];
     let acl = Acl::allow("User:ops", Operation::Create, Resource::Mirror("back"));
@@ -301,7 +291,7 @@ fn a_reverse_mirror_inherits_only_what_the_caller_could_have_set() {
 
 #[test]
 fn a_failback_gives_up_a_new_topic_that_its_source_has_deleted() {
-    let mut image = mirrored(4);
+    let mut image = mirrored();
     let failback = started(&mut image, 1, Kind::Failback).unwrap();
     let listed =
         |id: u128, name: &'static str| OperationTopic { name: name.into(), topic_id: topic_id(id).0 };

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use common::config::mirror::MirrorGroups;
 use common::ids::TopicIdPartition;
 use common::metadata::deletions::{Deletions, OwnRetention};
-use common::metadata::features::METADATA_FEATURE;
+use common::metadata::features::{FLOOR_LEVEL, METADATA_FEATURE};
 use common::metadata::fences::FenceStage;
 use common::metadata::image::ConfigMap;
 use common::metadata::operations::{Kind, OperationConsent, Progress};
@@ -69,7 +69,10 @@ struct World {
 impl World {
     fn new() -> World {
         let mut image = with_brokers(&[1, 2, 3]);
-        replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: 3 }]);
+        replay(
+            &mut image,
+            vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: FLOOR_LEVEL }],
+        );
         add_mirror(&mut image, "m", Some("kafka"));
         set_config(&mut image, ConfigResourceType::Mirror, "m", "mirror.topics.include", Some("t.*"));
         add_topic(&mut image, "t", topic_id(1), vec![registration(&[1], &[1], Some(1)); 2]);
@@ -462,7 +465,6 @@ fn a_topic_that_is_copied_anew_keeps_the_configs_of_its_site() {
         }
         world.run(Kind::SwitchoverToKafka);
         let mut image = world.image.clone();
-        replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: 5 }]);
         let copy = from_source::SourceTopic {
             mirror: "m".into(),
             name: "t".into(),
@@ -488,9 +490,8 @@ fn a_topic_that_is_copied_anew_keeps_the_configs_of_its_site() {
 }
 
 /// This cluster has deleted 3 records of each partition, and the caller allows that at Kafka too.
-fn deleting(level: i16) -> World {
+fn deleting() -> World {
     let mut world = World::pushing();
-    replay(&mut world.image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level }]);
     (world.log_start, world.consent.carry_deletions_and_acls) = (3, true);
     world
 }
@@ -498,7 +499,7 @@ fn deleting(level: i16) -> World {
 #[test]
 fn kafka_deletes_only_what_the_caller_may_delete_here() {
     for (super_user, deletions) in [("User:anna", 1), ("User:other", 0)] {
-        let mut world = deleting(4);
+        let mut world = deleting();
         world.policy = Some(Policy { super_users: vec![super_user.into()], allow_if_no_acl: false });
         let progress = world.run(Kind::SwitchoverToKafka);
         assert_eq!((progress.step, world.carried.borrow().len()), (Step::Preparing, deletions));
@@ -514,7 +515,7 @@ fn reader(user: &str) -> Acl {
 
 /// Both clusters have the ACL `shared`, and only this cluster lets `User:new` read. The caller consents to changes.
 fn granting(shared: Acl) -> World {
-    let mut world = deleting(4);
+    let mut world = deleting();
     (world.log_start, world.policy) = (0, Some(Policy::default()));
     // The first ACL on a resource would never go to Kafka.
     world.acls_at_kafka = BTreeSet::from([reader("User:old"), shared]);
@@ -603,7 +604,7 @@ fn a_second_trip_does_not_grant_again_what_kafka_has_revoked() {
 
 #[test]
 fn what_has_expired_under_a_separate_retention_stays_at_kafka_although_the_exclusion_is_gone() {
-    let mut world = deleting(4);
+    let mut world = deleting();
     let deletions =
         Deletions { own_retention: OwnRetention::of(|key| key == "retention.ms"), ..Default::default() };
     let records =
@@ -644,7 +645,7 @@ fn a_topic_with_its_own_retention_is_copied_whole_only_with_consent() {
 fn a_deletion_after_the_check_goes_to_kafka_unless_a_person_has_answered_to_the_preview() {
     let later = Difference::Records { topic: "t".into(), below: vec![(0, 5), (1, 5)] };
     for (up_to, carried) in [(None, vec![later]), (Some(Vec::new()), Vec::new())] {
-        let mut world = deleting(4);
+        let mut world = deleting();
         world.consent.up_to = up_to;
         let id = world.switch_until(Step::Fenced);
         world.log_start = 5;
@@ -654,11 +655,6 @@ fn a_deletion_after_the_check_goes_to_kafka_unless_a_person_has_answered_to_the_
 }
 
 #[test]
-fn below_its_level_the_consent_is_refused_and_no_deletion_is_recorded() {
-    let mut world = deleting(3);
-    let refusal = world.start(Kind::SwitchoverToKafka, &|_, _| true).unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::UnsupportedVersion);
-    for (world, records) in [(world, 0), (deleting(4), 1)] {
-        assert_eq!(world.image.records_of_deleted_offsets([(topic_id(1), "billing")]).len(), records);
-    }
+fn a_deletion_of_offsets_is_recorded() {
+    assert_eq!(deleting().image.records_of_deleted_offsets([(topic_id(1), "billing")]).len(), 1);
 }

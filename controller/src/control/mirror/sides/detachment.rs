@@ -14,7 +14,6 @@ use kagami_mirror::sides::role::role_of;
 use protocol::ErrorCode;
 
 use crate::control::mirror::lookup::{copied, known};
-use crate::control::result::{ControlError, refuse};
 
 /// Whether this kind of operation fences another cluster, writes to it, or hands production to it.
 pub fn affects_source(kind: Kind) -> bool {

@@ -32,7 +32,7 @@ pub fn alter_fence(
     request: &AlterFenceRequest,
     wall_ms: i64,
 ) -> Result<ControllerResult<AlterFenceResponse>, ControlError> {
-    validate(image, request)?;
+    validate(request)?;
     let mut response = AlterFenceResponse {
         cluster_id: StrBytes::from_string(image.cluster_id.as_deref().unwrap_or_default().to_owned()),
         topics: request.topics.iter().map(|asked| standing(image, &asked.name.0, asked.topic_id)).collect(),
@@ -92,7 +92,7 @@ pub fn with_history(
         }
         _ => return Ok(records),
     };
-    records.extend(entry);
+    records.push(entry);
     Ok(records)
 }
 
@@ -125,7 +125,7 @@ fn outdated<T>(why: &str) -> Result<T, ControlError> {
     refuse(ErrorCode::InvalidUpdateVersion, why)
 }
 
-fn validate(image: &MetadataImage, request: &AlterFenceRequest) -> Result<(), ControlError> {
+fn validate(request: &AlterFenceRequest) -> Result<(), ControlError> {
     validate_mirror_name(Some(request.mirror_name.as_str()))?;
     let is_odd = |name: &StrBytes| name.len() > LONGEST_NAME || name.contains(char::is_control);
     if is_odd(&request.peer_name) || is_odd(&request.peer_cluster_id) {

@@ -386,7 +386,7 @@ impl HoldCall<'_> {
         let may_be_replaced = !is_granted && contested(old).is_some_and(|held| held.agreement.is_on());
         let overrules = may_be_replaced && self.request.despite_failover();
         let role = overrules.then(|| overruled_in_advance(image, old)).flatten();
-        Ok(ControllerResult::new([stored(hold)].into_iter().chain(entry).chain(role).collect(), answer))
+        Ok(ControllerResult::new([stored(hold), entry].into_iter().chain(role).collect(), answer))
     }
 }
 

@@ -1,7 +1,7 @@
 //! In each sync period, a *witness* (a bucket) lets only one site continue alone. This decides when a request or a hold
 //! begins a new period, and which periods the source accepts (W1, W5 and W12 of ADR 149).
 
-use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, SyncSettings, automatic_failover_of};
+use common::config::mirror::synchronous::{SyncSettings, automatic_failover_of};
 use common::metadata::synchronous::{SyncHold, SyncMode, SyncRequest};
 use common::metadata::witness::{Agreement, Folder, Held, Mode, Offer, Renewal, Settings, Term};
 use common::metadata::{MetadataImage, MetadataRecord};

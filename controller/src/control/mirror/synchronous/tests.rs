@@ -495,7 +495,6 @@ fn the_source_refuses_copies_second_holds_bad_requests_and_old_levels() {
     ] {
         assert_eq!(source.ask(hold.clone()), code, "{hold:?}");
     }
-    assert_eq!(Cluster(with_brokers(&[1])).ask(wanted(1, SyncMode::Off, &[])), ErrorCode::UnsupportedVersion);
 }
 
 #[test]

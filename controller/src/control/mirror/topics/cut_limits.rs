@@ -66,17 +66,12 @@ mod tests {
         let association = set_mirror_name(&mut image, "t", "m");
         replay(&mut image, vec![MetadataRecord::MirrorDeleteLocal { topic_id, association }]);
         let topics = [TopicState { topic_id, name: "t".to_owned(), mirror: Some("m".to_owned()) }];
-        for (level, kind, shown, expected) in [
-            (2, Local, Some(Losses::default()), None),
-            (3, Local, Some(Losses::default()), Some(NO_OFFSETS)),
-            (3, Unsaved, None, Some(NO_OFFSETS)),
-            (3, SinceFailover, None, Some(NO_OFFSETS)),
-            (3, Local, None, None),
+        for (kind, shown, expected) in [
+            (Local, Some(Losses::default()), Some(NO_OFFSETS)),
+            (Unsaved, None, Some(NO_OFFSETS)),
+            (SinceFailover, None, Some(NO_OFFSETS)),
+            (Local, None, None),
         ] {
-            replay(
-                &mut image,
-                vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level }],
-            );
             let records = cut_limits(&image, &topics, LossKinds::only(kind), shown.as_ref());
             replay(&mut image, records);
             assert_eq!(image.topic("t").unwrap().partitions[0].mirror.cut_limit, expected, "{kind:?}");

@@ -50,7 +50,7 @@ pub fn counted(image: &MetadataImage, now_ms: i64, name: &str, found: Overdue) -
 
 #[cfg(test)]
 mod tests {
-    use common::metadata::features::METADATA_FEATURE;
+    use common::metadata::features::{FLOOR_LEVEL, METADATA_FEATURE};
     use kagami_mirror::operation::loss::held_pause;
 
     use super::*;
@@ -66,9 +66,12 @@ mod tests {
         image
     }
 
-    fn lapsed_at(level: i16) -> MetadataImage {
+    fn after_its_time() -> MetadataImage {
         let mut image = with_brokers(&[1]);
-        replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level }]);
+        replay(
+            &mut image,
+            vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: FLOOR_LEVEL }],
+        );
         add_mirror(&mut image, "m", Some("source"));
         let paused = after(image, |image| pause(image, &Asker::default(), 0, "m", Some(5)).unwrap().records);
         after(paused, |image| time_passed(image, 5))
@@ -77,18 +80,17 @@ mod tests {
     #[test]
     fn a_pause_outlasts_its_time_until_a_broker_finds_no_loss() {
         let found = Overdue { topic: "t".to_owned(), loss: "older records of t-0".to_owned() };
-        let held = after(lapsed_at(3), |image| counted(image, 6, "m", found.clone()));
+        let held = after(after_its_time(), |image| counted(image, 6, "m", found.clone()));
         assert!(held.is_paused("m") && held_pause(&held.mirrors["m"]).unwrap().detail.contains(&found.loss));
         assert_eq!(time_passed(&held, 7), vec![]);
         let ended = after(held, |image| counted(image, 8, "m", Overdue::default()));
         assert_eq!(ended.mirrors["m"].mode, MirrorMode::default());
-        assert!(!lapsed_at(2).is_paused("m"), "older brokers would never count");
     }
 
     #[test]
     fn a_late_count_does_not_end_a_new_pause() {
         let anew =
-            after(lapsed_at(3), |image| pause(image, &Asker::default(), 6, "m", None).unwrap().records);
+            after(after_its_time(), |image| pause(image, &Asker::default(), 6, "m", None).unwrap().records);
         assert_eq!(counted(&anew, 7, "m", Overdue::default()), vec![]);
     }
 }

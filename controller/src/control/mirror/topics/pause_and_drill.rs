@@ -142,7 +142,7 @@ pub fn resume(
     if is_retry(image, asker) {
         return Ok(Vec::new());
     }
-    Ok(Vec::from_iter(history::confirmed(image, asker, now_ms, name, "resume", &[])))
+    Ok(vec![history::confirmed(image, asker, now_ms, name, "resume", &[])])
 }
 
 fn end_pause(
@@ -264,10 +264,10 @@ pub fn after_removal(
                     && topic.is_some_and(|topic| in_failback(topic.id, &topic.name))
             });
         if !others.is_empty() || doubtful.is_empty() {
-            decided.records.extend(entry(others, remark));
+            decided.records.push(entry(others, remark));
         }
         if !doubtful.is_empty() {
-            decided.records.extend(entry(doubtful, &format!("{remark}{DURING_FAILBACK}")));
+            decided.records.push(entry(doubtful, &format!("{remark}{DURING_FAILBACK}")));
         }
         history::renumber(image, &mut decided.records);
     } else if !is_retry(image, asker) {
@@ -286,7 +286,7 @@ pub fn confirm_failover(
 ) -> Result<Vec<MetadataRecord>, ControlError> {
     known(image, name)?;
     let word = verb(asker, &["remove", "failover"]);
-    Ok(Vec::from_iter(history::confirmed(image, asker, now_ms, name, word, &[])))
+    Ok(vec![history::confirmed(image, asker, now_ms, name, word, &[])])
 }
 
 /// So does an undo or a failback that finds its topics copied. Both commands take only one mirror.
@@ -302,7 +302,7 @@ fn confirm_copies(
     }
     let mirror = topics.first()?.mirror.as_deref()?;
     let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
-    history::confirmed(image, asker, now_ms, mirror, note.verb.as_str(), &names)
+    Some(history::confirmed(image, asker, now_ms, mirror, note.verb.as_str(), &names))
 }
 
 /// Completes an Add, or refuses it. `deletes`: the Add may delete records here.

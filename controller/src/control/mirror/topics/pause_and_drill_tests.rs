@@ -3,7 +3,7 @@
 use common::config::mirror::topics::{INCLUDE, StandingPatterns};
 use common::ids::Offset;
 use common::metadata::commands::{CommandResult, DURING_FAILBACK, KEPT_COMMANDS};
-use common::metadata::features::METADATA_FEATURE;
+use common::metadata::features::{FLOOR_LEVEL, METADATA_FEATURE};
 use common::metadata::fences::Fence;
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::metadata::snapshot;
@@ -24,9 +24,12 @@ use crate::control::testing::*;
 const ID: Uuid = Uuid::from_u128(77);
 
 /// Mirror `m` copies the topics `a` and `b`.
-fn mirrored(level: i16) -> MetadataImage {
+fn mirrored() -> MetadataImage {
     let mut image = with_brokers(&[1]);
-    replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level }]);
+    replay(
+        &mut image,
+        vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: FLOOR_LEVEL }],
+    );
     add_mirror(&mut image, "m", Some("source"));
     for (id, name) in [(1, "a"), (2, "b")] {
         add_topic(&mut image, name, topic_id(id), vec![registration(&[1], &[1], Some(1))]);
@@ -76,7 +79,7 @@ fn config(key: &str, value: &str) -> Vec<MetadataRecord> {
 
 #[test]
 fn the_end_of_a_drill_never_undoes_a_real_failover() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     fail_over(&mut image, "a", 1_000).unwrap();
     fail_over(&mut image, "b", 0).unwrap();
     assert!(undo(&mut image, "b", ID).is_err(), "b is no topic of the drill");
@@ -93,8 +96,7 @@ fn the_end_of_a_drill_never_undoes_a_real_failover() {
 
 #[test]
 fn a_late_add_does_not_take_back_a_failover_that_had_nothing_to_do() {
-    let mut image = mirrored(2);
-    assert!(confirm_failover(&mirrored(1), &Asker::default(), 7, "m").unwrap().is_empty());
+    let mut image = mirrored();
     fail_over(&mut image, "a", 0).unwrap();
     let seen = image.commands.next_number() - 1;
     let passes = |image: &MetadataImage, seen: i64, name: &str| {
@@ -116,7 +118,7 @@ fn a_late_add_does_not_take_back_a_failover_that_had_nothing_to_do() {
 
 #[test]
 fn a_repeated_failover_that_is_under_way_stops_a_late_undo_of_another_topic() {
-    let (mut image, a, b) = (mirrored(2), named("a"), named("b"));
+    let (mut image, a, b) = (mirrored(), named("a"), named("b"));
     fail_over(&mut image, "a", 0).unwrap();
     let mut ask = |id: u128| {
         let note = CommandNote { id: Uuid::from_u128(id), verb: "failover".into(), ..Default::default() };
@@ -135,7 +137,7 @@ fn a_repeated_failover_that_is_under_way_stops_a_late_undo_of_another_topic() {
 #[test]
 fn only_the_resume_of_an_operator_stops_a_late_pause() {
     for by_timer in [false, true] {
-        let mut image = mirrored(2);
+        let mut image = mirrored();
         let late = having_seen(image.commands.newest_number());
         let records = pause(&image, &Asker::default(), 5, "m", Some(1)).unwrap().records;
         replay(&mut image, records);
@@ -153,7 +155,7 @@ fn only_the_resume_of_an_operator_stops_a_late_pause() {
 #[test]
 fn the_release_of_the_last_copied_topic_stops_a_late_pause() {
     for verb in ["failover", "remove", "switchover"] {
-        let mut image = mirrored(2);
+        let mut image = mirrored();
         let late = having_seen(image.commands.newest_number());
         let asker =
             Asker { note: CommandNote { verb: verb.into(), ..Default::default() }, ..Asker::default() };
@@ -170,19 +172,18 @@ fn the_release_of_the_last_copied_topic_stops_a_late_pause() {
 
 #[test]
 fn a_resume_with_nothing_to_do_stops_a_late_pause() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     let (late, asker) = (having_seen(image.commands.newest_number()), anna(0, Uuid::nil()));
     let records = resume(&image, &asker, 6, "m").unwrap();
     replay(&mut image, records);
     assert!(pause(&image, &late, 7, "m", None).is_err());
     assert!(pause(&image, &having_seen(image.commands.newest_number()), 7, "m", None).is_ok());
     assert!(resume(&image, &asker, 8, "m").unwrap().is_empty(), "a retry leaves no entry");
-    assert!(resume(&mirrored(1), &asker, 6, "m").unwrap().is_empty());
 }
 
 #[test]
 fn repeated_resumes_do_not_push_a_failover_out_of_the_history() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     fail_over(&mut image, "a", 0).unwrap();
     for now_ms in (10..).take(KEPT_COMMANDS) {
         let records = resume(&image, &Asker::default(), now_ms, "m").unwrap();
@@ -198,7 +199,7 @@ fn having_seen(history_seen: i64) -> Asker {
 
 #[test]
 fn only_a_later_opposing_command_refuses_a_request() {
-    let mut before = mirrored(2);
+    let mut before = mirrored();
     fail_over(&mut before, "a", 0).unwrap();
     let (asker, a) = (having_seen(before.commands.newest_number()), named("a"));
     let changes = [Change::Copy(&a), Change::Release("m", &a), Change::Resume("m"), Change::Delete("m")];
@@ -249,7 +250,7 @@ fn only_a_later_opposing_command_refuses_a_request() {
 #[test]
 fn an_undo_with_nothing_to_do_stops_a_late_failover() {
     for (verb, entries) in [("undo", 1), ("failback", 1), ("add", 0)] {
-        let (mut image, a) = (mirrored(2), named("a"));
+        let (mut image, a) = (mirrored(), named("a"));
         let late = having_seen(image.commands.newest_number());
         let note = CommandNote { id: ID, verb: verb.into(), ..Default::default() };
         let asker = Asker { note, ..Asker::default() };
@@ -265,7 +266,7 @@ fn an_undo_with_nothing_to_do_stops_a_late_failover() {
 
 #[test]
 fn a_repeated_pause_stops_a_late_resume() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     for _ in 0..2 {
         let records = pause(&image, &Asker::default(), 5, "m", None).unwrap().records;
         replay(&mut image, records);
@@ -284,7 +285,7 @@ fn a_late_pause_does_not_bring_the_end_of_a_later_pause_forward() {
         (Some(1_000), None, true),
         (None, None, true),
     ] {
-        let mut image = mirrored(2);
+        let mut image = mirrored();
         let late = having_seen(image.commands.newest_number());
         let records = pause(&image, &Asker::default(), 5, "m", later_ms).unwrap().records;
         replay(&mut image, records);
@@ -295,7 +296,7 @@ fn a_late_pause_does_not_bring_the_end_of_a_later_pause_forward() {
 
 #[test]
 fn repeated_commands_do_not_push_a_failover_out_of_the_history() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     fail_over(&mut image, "a", 0).unwrap();
     for now_ms in (10..).take(KEPT_COMMANDS) {
         let mut records = pause(&image, &Asker::default(), now_ms, "m", Some(60_000)).unwrap().records;
@@ -310,7 +311,7 @@ fn repeated_commands_do_not_push_a_failover_out_of_the_history() {
 
 #[test]
 fn a_topic_of_a_drill_gets_no_fence_and_no_other_mirror() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     add_mirror(&mut image, "other", Some("third"));
     fail_over(&mut image, "a", 1_000).unwrap();
     fail_over(&mut image, "b", 0).unwrap();
@@ -340,32 +341,8 @@ fn a_topic_of_a_drill_gets_no_fence_and_no_other_mirror() {
 }
 
 #[test]
-fn a_purpose_needs_level_7() {
-    let is_allowed = |level| {
-        config_checks::check(&mirrored(level), "m", &config("mirror.purpose", "backup"), &|_, _| true).is_ok()
-    };
-    assert_eq!([6, 7].map(is_allowed), [false, true]);
-}
-
-#[test]
-fn level_1_fails_over_without_history_and_refuses_the_rest() {
-    let mut image = mirrored(1);
-    let refusals = [
-        fail_over(&mut image, "a", 1_000).unwrap_err(),
-        pause(&image, &Asker::default(), 0, "m", None).unwrap_err(),
-        config_checks::check(&image, "m", &config(INCLUDE, "a"), &|_, _| true).unwrap_err(),
-    ];
-    assert!(refusals.iter().all(|refusal| refusal.message.contains("kagami quorum upgrade")), "{refusals:?}");
-    fail_over(&mut image, "a", 0).unwrap();
-    fail_over(&mut image, "b", 0).unwrap();
-    replay(&mut image, vec![MetadataRecord::RemoveTopic { topic_id: topic_id(1) }]);
-    assert_eq!((image.commands.iter().count(), &image.mirrors["m"].mode), (0, &MirrorMode::default()));
-    assert!(!image.deleted_topics.contains(topic_id(1)));
-}
-
-#[test]
 fn a_pause_refuses_bad_input_and_ends_in_time() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     for (name, ms) in [("m", 0), ("m", -2), ("m", i64::MAX), ("m", i64::MIN), ("other", 1), ("", 1)] {
         assert!(pause(&image, &Asker::default(), 0, name, Some(ms)).is_err(), "{name} {ms}");
     }
@@ -378,7 +355,7 @@ fn a_pause_refuses_bad_input_and_ends_in_time() {
 
 #[test]
 fn only_the_author_ends_an_entry_and_only_once() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     fail_over(&mut image, "a", 0).unwrap();
     assert_eq!(image.commands.iter().next().unwrap().result, CommandResult::Accepted);
     let text = "\u{1b}é\n".repeat(100_000);
@@ -407,7 +384,7 @@ fn only_the_author_ends_an_entry_and_only_once() {
 
 #[test]
 fn the_history_is_bounded_holds_no_value_and_survives_a_snapshot() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     fail_over(&mut image, "a", 1_000).unwrap();
     replay(&mut image, vec![MetadataRecord::RemoveTopic { topic_id: topic_id(2) }]);
     for round in 0..KEPT_COMMANDS {
@@ -422,7 +399,7 @@ fn the_history_is_bounded_holds_no_value_and_survives_a_snapshot() {
 
 #[test]
 fn a_pattern_takes_only_what_this_cluster_never_had_and_stops_with_the_last_topic() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     replay(&mut image, config(INCLUDE, ".*"));
     replay(&mut image, vec![MetadataRecord::RemoveTopic { topic_id: topic_id(2) }]);
     let patterns = StandingPatterns::in_force(&image, "m").unwrap();
@@ -446,7 +423,7 @@ fn a_pattern_takes_only_what_this_cluster_never_had_and_stops_with_the_last_topi
 
 #[test]
 fn a_pattern_needs_the_rights_of_an_add_for_every_name_that_it_can_fit() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     let acl = Acl::deny("User:anna", Operation::AlterConfigs, Resource::Topic("shop.pay"));
     replay(&mut image, vec![MetadataRecord::Acl { acl, origin: Origin::operator() }]);
     let may = |_: Operation, resource: Resource<'_>| match resource {
@@ -469,7 +446,7 @@ fn a_pattern_needs_the_rights_of_an_add_for_every_name_that_it_can_fit() {
 
 #[test]
 fn a_pending_topic_belongs_to_the_whole_mirror() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     add_mirror(&mut image, "other", None);
     for (topic, mirror) in [("c", "m"), ("d", "other")] {
         let pending = MetadataRecord::PendingMirrorTopic { topic: topic.into(), mirror: Some(mirror.into()) };
@@ -487,7 +464,7 @@ fn threat_a_redirected_mirror_feeds_the_topics_of_others() {
         };
         config_checks::check(image, "m", &config(key, value), &may).map_err(|error| error.code)
     };
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     replay(&mut image, [config("bootstrap.servers", "s:1"), config(INCLUDE, "new-.*")].concat());
     replay(
         &mut image,
@@ -508,27 +485,11 @@ fn threat_a_redirected_mirror_feeds_the_topics_of_others() {
             assert_eq!(check(&image, harmless, denied), Ok(false), "{harmless:?}");
         }
     }
-    assert_eq!(check(&mirrored(1), elsewhere, "other"), Ok(false), "a source can move before the upgrade");
-}
-
-#[test]
-fn logins_that_an_older_broker_cannot_read_need_level_3() {
-    let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required username=a password=b";
-    for (key, value, is_new) in [
-        ("sasl.mechanism", "GSSAPI".to_owned(), true),
-        ("sasl.oauthbearer.scope", "kafka".to_owned(), true),
-        ("sasl.jaas.config", format!("{plain} serviceName=kafka;"), true),
-        ("sasl.jaas.config", format!("{plain};"), false),
-    ] {
-        let passes =
-            |level| config_checks::check(&mirrored(level), "m", &config(key, &value), &|_, _| true).is_ok();
-        assert_eq!([passes(2), passes(3)], [!is_new, true], "{value}");
-    }
 }
 
 #[test]
 fn the_topics_of_one_proposal_share_the_compiled_patterns() {
-    let (mut image, mut compiled) = (mirrored(2), from_source::CompiledPatterns::new());
+    let (mut image, mut compiled) = (mirrored(), from_source::CompiledPatterns::new());
     let topic = from_source::SourceTopic {
         mirror: "m".into(),
         name: "c".into(),
@@ -553,7 +514,7 @@ fn request_for_a(action: FenceAction) -> AlterFenceRequest {
 
 #[test]
 fn no_drill_begins_while_a_switchover_has_a_ticket() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     let marked = alter_fence(&image, &request_for_a(FenceAction::Expect), 0).unwrap().records;
     replay(&mut image, marked);
     assert!(check_drill(&image, "m").unwrap_err().message.contains("--cancel"));
@@ -572,7 +533,7 @@ fn a_lifted_fence_is_a_change_of_sides_only_if_the_copy_may_have_taken_over() {
         (FenceStage::Permanent, "switchover", 0),
         (FenceStage::Closed, "unfence", 0),
     ] {
-        let mut image = mirrored(2);
+        let mut image = mirrored();
         fail_over(&mut image, "a", 0).unwrap();
         let set = alter_fence(&image, &request_for_a(FenceAction::Set), 0).unwrap().records;
         replay(&mut image, set);
@@ -635,7 +596,7 @@ fn a_failover_during_a_failback_has_its_own_entry() {
         (&[killed, drilled], true),
     ];
     for (case, (steps, is_doubtful)) in cases.into_iter().enumerate() {
-        let mut image = mirrored(2);
+        let mut image = mirrored();
         fail_over(&mut image, "a", 0).unwrap();
         steps.iter().for_each(|step| step(&mut image));
         let topics = [named("a"), named("b")].concat();
@@ -668,7 +629,7 @@ fn a_topic_that_a_failback_has_created_has_the_mark_too() {
         (&["a"], false, &[], false),
     ];
     for (case, (killed, has_pattern, done, is_doubtful)) in cases.into_iter().enumerate() {
-        let mut image = mirrored(2);
+        let mut image = mirrored();
         if has_pattern {
             replay(&mut image, config(INCLUDE, "new"));
         }
@@ -690,7 +651,7 @@ fn a_failback_that_has_only_created_its_mirror_marks_the_topics_of_the_patterns(
     for (detail, is_finished, is_doubtful) in
         [(way_back, false, true), (way_back, true, false), ("", false, false)]
     {
-        let mut image = mirrored(2);
+        let mut image = mirrored();
         let created = history::done(&image, &Asker::default(), 1, "m", "create", detail);
         replay(&mut image, vec![created]);
         // The operator has removed the patterns again.
@@ -709,7 +670,7 @@ fn a_failback_that_has_only_created_its_mirror_marks_the_topics_of_the_patterns(
 
 #[test]
 fn a_drill_that_is_made_final_during_a_failback_has_the_mark_too() {
-    let mut image = mirrored(2);
+    let mut image = mirrored();
     fail_over(&mut image, "a", 0).unwrap();
     fail_back(&mut image, &["a"], None);
     fail_over(&mut image, "a", 1_000).unwrap();
@@ -719,14 +680,11 @@ fn a_drill_that_is_made_final_during_a_failback_has_the_mark_too() {
 }
 
 #[test]
-fn only_an_orphan_expires_and_only_at_level_4() {
+fn only_an_orphan_expires() {
     use crate::control::mirror::topics::orphan_expiry::{Orphan, aged};
 
     let key = config("mirror.deleted.topics.retention.ms", "5000");
-    let refusal = config_checks::check(&mirrored(3), "m", &key, &|_, _| true).unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::UnsupportedVersion);
-
-    let mut image = mirrored(4);
+    let mut image = mirrored();
     replay(&mut image, key);
     let association = image.topic("a").unwrap().mirror.as_ref().unwrap().association;
     let told = |age_ms| [Orphan { id: topic_id(1), association, age_ms }];
@@ -743,13 +701,13 @@ fn only_an_orphan_expires_and_only_at_level_4() {
 }
 
 #[test]
-fn only_a_real_failover_at_level_4_gets_a_report_and_gets_it_once() {
+fn only_a_real_failover_gets_a_report_and_gets_it_once() {
     use crate::control::mirror::sides::failover_report::Due;
-    for (level, drill_ms, is_due) in [(3, 0, false), (4, 1_000, false), (4, 0, true)] {
-        let mut image = mirrored(level);
+    for (drill_ms, is_due) in [(1_000, false), (0, true)] {
+        let mut image = mirrored();
         fail_over(&mut image, "a", drill_ms).unwrap();
         let due = Due::oldest(&std::sync::Arc::new(image.clone()));
-        assert_eq!(due.is_some(), is_due, "level {level}, a drill of {drill_ms} ms");
+        assert_eq!(due.is_some(), is_due, "a drill of {drill_ms} ms");
         let Some(due) = due else { continue };
         let (facts, is_whole) = due.facts(&Vec::new(), 9);
         let records = due.store(&facts)(&image);

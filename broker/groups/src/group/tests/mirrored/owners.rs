@@ -11,9 +11,8 @@ const IN_USE: Option<ErrorCode> = Some(ErrorCode::UnknownMemberId);
 
 impl Copying {
     /// The topic takes writes, as before a switchover.
-    fn writable_at_level(level: i16) -> Copying {
+    fn writable() -> Copying {
         let mut copying = Copying::new();
-        copying.apply(MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level });
         copying.stop(1_000);
         copying.release();
         copying.0.settle();
@@ -88,7 +87,7 @@ impl Copying {
 
 #[test]
 fn a_new_coordinator_keeps_the_mirror_out_only_if_a_client_of_the_copy_wrote_last() {
-    let mut copying = Copying::writable_at_level(4);
+    let mut copying = Copying::writable();
     copying.commit(10, -1);
     let member = copying.0.stable(vec![joining("")]).remove(0);
     copying.0.leave(&[leaving(&member.member_id)]);
@@ -110,7 +109,7 @@ fn a_new_coordinator_keeps_the_mirror_out_only_if_a_client_of_the_copy_wrote_las
 #[test]
 fn consumers_that_outlive_a_switchover_protect_their_offsets_until_the_source_is_ahead() {
     for changes_coordinator in [false, true] {
-        let mut copying = Copying::writable_at_level(4);
+        let mut copying = Copying::writable();
         copying.commit(10, -1);
         copying.become_copy();
         copying.commit(20, -1);
@@ -127,7 +126,7 @@ fn consumers_that_outlive_a_switchover_protect_their_offsets_until_the_source_is
 
 #[test]
 fn a_member_that_was_sent_away_does_not_keep_the_mirror_out_but_one_that_is_heard_does() {
-    let mut copying = Copying::writable_at_level(4);
+    let mut copying = Copying::writable();
     copying.0.stable(vec![joining("")]);
     copying.hear_member();
     copying.become_copy();
@@ -139,7 +138,7 @@ fn a_member_that_was_sent_away_does_not_keep_the_mirror_out_but_one_that_is_hear
 
 #[test]
 fn a_member_that_was_restored_before_a_failback_keeps_the_mirror_out_only_once_it_is_heard() {
-    let mut copying = Copying::writable_at_level(4);
+    let mut copying = Copying::writable();
     copying.0.stable(vec![joining("")]);
     copying.change_coordinator();
     copying.become_copy();
@@ -151,7 +150,7 @@ fn a_member_that_was_restored_before_a_failback_keeps_the_mirror_out_only_once_i
 
 #[test]
 fn an_offset_below_the_log_start_is_raised_only_for_a_consumer_and_follows_cuts() {
-    let mut copying = Copying::writable_at_level(4);
+    let mut copying = Copying::writable();
     copying.become_copy();
     copying.send_with_log_start(10, 100, Some(copying.mark()));
     assert_eq!(copying.both_offsets(), (10, 100));
@@ -167,7 +166,7 @@ fn an_offset_below_the_log_start_is_raised_only_for_a_consumer_and_follows_cuts(
 
 #[test]
 fn a_copied_offset_follows_the_present_log_start_until_a_client_commits() {
-    let mut copying = Copying::writable_at_level(4);
+    let mut copying = Copying::writable();
     copying.become_copy();
     copying.send_with_log_start(10, 100, Some(copying.mark()));
     let told = [Some(150), Some(50), Some(0), None].map(|start| copying.offset_to_read(start));
@@ -184,7 +183,7 @@ fn a_copied_offset_follows_the_present_log_start_until_a_client_commits() {
 
 #[test]
 fn only_a_copied_offset_can_be_gone_at_the_source_and_each_commit_ends_that() {
-    let mut copying = Copying::writable_at_level(4);
+    let mut copying = Copying::writable();
     copying.commit(5, -1);
     copying.become_copy();
     copying.tell_gone();
@@ -209,7 +208,7 @@ fn only_a_copied_offset_can_be_gone_at_the_source_and_each_commit_ends_that() {
 
 #[test]
 fn an_offset_that_has_vanished_with_its_topic_does_not_expire_and_returns_with_it() {
-    let mut copying = Copying::writable_at_level(4);
+    let mut copying = Copying::writable();
     copying.become_copy();
     assert_eq!(copying.copy(10, copying.mark()), TAKEN);
     copying.tell_gone();

@@ -1,4 +1,4 @@
-use common::metadata::features::METADATA_FEATURE;
+use common::metadata::features::{FLOOR_LEVEL, METADATA_FEATURE};
 use common::metadata::operations::{MirrorOperation, OperationTopic};
 use common::metadata::roles::{Cause, HeardRole, PeerKind, Role, RoleAnswer, SiteRole};
 use common::mirror_state::REMOVED_SUFFIX;
@@ -18,7 +18,10 @@ const NEW_BROKER: BrokerEpoch = BrokerEpoch(i64::MAX);
 fn with_topic() -> MetadataImage {
     let mut image = with_brokers(&[1]);
     image.cluster_id = Some("here".into());
-    replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: 4 }]);
+    replay(
+        &mut image,
+        vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: FLOOR_LEVEL }],
+    );
     add_topic(&mut image, "t", topic_id(1), vec![registration(&[1], &[1], Some(1))]);
     image
 }

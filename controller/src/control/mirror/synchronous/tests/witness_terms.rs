@@ -1,7 +1,6 @@
 //! When a sync period begins and ends, and which mirrors may have one.
 
 use common::config::mirror::synchronous::AUTOMATIC_FAILOVER;
-use common::metadata::features::METADATA_FEATURE;
 use common::metadata::witness::{Agreement, Folder, Mode, Offer, Settings, Term};
 use kagami_mirror::synchronous::witness::sync_period::needs_anchor;
 
