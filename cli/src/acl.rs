@@ -4,17 +4,17 @@
 use std::sync::Arc;
 
 use clap::{ArgGroup, Args, Subcommand};
+use cli_support::acl_rows::{COLUMNS, Row, cells};
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::target::{AnyTarget, also_as_resource};
 use common::names::is_valid_topic_name;
 use common::security::acl::{
     Acl, CLUSTER_NAME, Filter, Host, NameFilter, Operation, Pattern, Permission, ResourceType, WILDCARD, wire,
 };
 use protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
 use serde_json::{Value, json};
-
-use crate::failure::Failure;
-use crate::output;
-use crate::session::Session;
-use crate::target::{AnyTarget, also_as_resource};
 
 /// So many ACLs of the greatest length fit into one request.
 const ACLS_AT_ONCE: usize = 1_000;
@@ -31,7 +31,7 @@ pub enum AclCommand {
         target: AnyTarget,
         #[command(flatten)]
         choice: Choice,
-        #[arg(long, help = crate::dry_run::HELP)]
+        #[arg(long, help = cli_support::dry_run::HELP)]
         dry_run: bool,
     },
     /// Show ACLs. An option that is left out means any value.
@@ -220,31 +220,6 @@ impl Choice {
     }
 }
 
-/// An ACL, and its origin if the cluster has told the origin.
-type Row = (Acl, Option<String>);
-
-const COLUMNS: [&str; 8] =
-    ["type", "name", "pattern", "principal", "host", "operation", "permission", "origin"];
-
-fn cells((acl, origin): &Row) -> impl Iterator<Item = Option<&str>> {
-    let [name, principal, host] = acl.texts();
-    let known = [
-        acl.resource_type.name(),
-        name,
-        acl.pattern.name(),
-        principal,
-        host,
-        acl.operation.name(),
-        acl.permission.name(),
-    ];
-    known.map(Some).into_iter().chain([origin.as_deref()])
-}
-
-#[cfg(feature = "embedded")]
-pub fn value_of(acl: &Acl) -> Value {
-    COLUMNS.into_iter().zip(cells(&(acl.clone(), None))).filter(|(_, cell)| cell.is_some()).collect()
-}
-
 fn as_value(rows: &[Row]) -> Value {
     rows.iter().map(|row| COLUMNS.into_iter().zip(cells(row)).collect::<Value>()).collect()
 }
@@ -285,11 +260,14 @@ async fn add(target: &AnyTarget, choice: &Choice, dry_run: bool) -> Result<(), F
     let rows: Vec<Row> = acls.iter().map(|acl| (acl.clone(), None)).collect();
     if dry_run {
         let mut session = target.session()?;
-        crate::dry_run::require_alter(&mut session, false).await?;
+        cli_support::dry_run::require_alter(&mut session, false).await?;
         // A cluster that checks no rights refuses this question, as it would refuse the ACLs.
         choice.find(&mut session, NameFilter::Any).await?;
         print_rows(&rows);
-        return crate::dry_run::done("These ACLs would be added.", json!({ "would_add": as_value(&rows) }));
+        return cli_support::dry_run::done(
+            "These ACLs would be added.",
+            json!({ "would_add": as_value(&rows) }),
+        );
     }
     create(&mut target.session()?, &acls, |acl| println!("Added: {acl}")).await?;
     output::fields(json!({ "added": as_value(&rows) }));
@@ -338,7 +316,7 @@ async fn remove(target: &AnyTarget, choice: &Choice, all: bool, dry_run: bool) -
         choice.check_removal(&rows)?;
     }
     if dry_run {
-        crate::dry_run::require_alter(&mut session, false).await?;
+        cli_support::dry_run::require_alter(&mut session, false).await?;
         return output::done("Dry run: nothing was deleted.", json!({ "would_delete": as_value(&rows) }));
     }
     // If the command fails half way, no client has gained a right.

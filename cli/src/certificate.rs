@@ -6,14 +6,15 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, value_parser};
+use cli_support::failure::Failure;
+use cli_support::identities::new_authority;
+use cli_support::output;
 use common::process::properties_file;
 use common::process::storage::check_cluster_id;
-use common::security::authority::{Authority, AuthorityError, Holder};
+use common::security::authority::{Authority, Holder};
 use common::security::node_name::NodeName;
+use common::words;
 use serde_json::{Value, json};
-
-use crate::failure::Failure;
-use crate::{output, words};
 
 const CA_CERTIFICATE: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
@@ -37,7 +38,7 @@ pub enum CertificateCommand {
         /// How long the CA is valid.
         #[arg(long, default_value_t = CA_DAYS, value_parser = value_parser!(u16).range(1..))]
         days: u16,
-        #[arg(long, help = crate::dry_run::HELP)]
+        #[arg(long, help = cli_support::dry_run::HELP)]
         dry_run: bool,
     },
     /// Make the keystore of a node, for the quorum's channel and for the node's listeners.
@@ -80,7 +81,7 @@ pub struct Issuing {
     /// How long the certificate is valid.
     #[arg(long, default_value_t = 365, value_parser = value_parser!(u16).range(1..))]
     days: u16,
-    #[arg(long, help = crate::dry_run::HELP)]
+    #[arg(long, help = cli_support::dry_run::HELP)]
     dry_run: bool,
 }
 
@@ -101,15 +102,6 @@ fn client_name(text: &str) -> Result<String, &'static str> {
     Ok(text.to_owned())
 }
 
-impl From<AuthorityError> for Failure {
-    fn from(error: AuthorityError) -> Failure {
-        match error {
-            AuthorityError::Host(_) => Failure::usage(error.to_string()),
-            _ => Failure::refused(error.to_string()),
-        }
-    }
-}
-
 pub fn run(command: CertificateCommand) -> Result<(), Failure> {
     match command {
         CertificateCommand::Ca { dir, dry_run: true, .. } => {
@@ -123,11 +115,6 @@ pub fn run(command: CertificateCommand) -> Result<(), Failure> {
         }
         CertificateCommand::Client { name, issuing } => issue(&issuing, Holder::client(&name), ""),
     }
-}
-
-/// During a change of the CA, a truststore holds the old CA and the new CA. So each CA gets a name of its own.
-pub fn new_authority(days: u16) -> Result<Authority, AuthorityError> {
-    Authority::create(&format!("Kagami CA {}", crate::storage::random_uuid()), days)
 }
 
 fn create(directory: &Path, days: u16) -> Result<(), Failure> {
@@ -174,7 +161,7 @@ fn would_write(files: &[&Path]) -> Result<(), Failure> {
         return Err(exists(file));
     }
     let names = words::some_of(files.iter().map(|file| file.display()));
-    crate::dry_run::done(&format!("The command would write {names}."), as_fields(files))
+    cli_support::dry_run::done(&format!("The command would write {names}."), as_fields(files))
 }
 
 fn as_fields(files: &[&Path]) -> Value {

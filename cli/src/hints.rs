@@ -4,9 +4,9 @@
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, CommandFactory};
 use common::config::names_a_secret;
+use common::words::quoted;
 
 use crate::Cli;
-use crate::words::quoted;
 
 /// A word that other tools or other verbs use, and our verb for it.
 const SYNONYMS: [(&str, &str); 12] = [

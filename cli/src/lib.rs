@@ -8,91 +8,41 @@
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-// In place of the standard library's, which panic when a reader such as `head` has gone away. They stand before
-// the modules, so that every module uses them.
-macro_rules! print {
-    ($($text:tt)*) => { $crate::output::write_text(format_args!($($text)*)) };
-}
-macro_rules! println {
-    () => { $crate::output::write_text(format_args!("\n")) };
-    ($($text:tt)*) => { $crate::output::write_text(format_args!("{}\n", format_args!($($text)*))) };
-}
-macro_rules! eprint {
-    ($($text:tt)*) => { $crate::output::write_error(format_args!($($text)*)) };
-}
-macro_rules! eprintln {
-    ($($text:tt)*) => { $crate::output::write_error(format_args!("{}\n", format_args!($($text)*))) };
-}
-
-/// The end of a verb's help text. A test parses both commands.
-macro_rules! examples {
-    ($first:literal, $second:literal $(,)?) => {
-        concat!("Examples:\n  ", $first, "\n  ", $second)
-    };
-}
+#[macro_use]
+extern crate cli_support;
 
 mod acl;
-mod admin;
 #[cfg(feature = "embedded")]
 mod backup;
 mod brokers;
 mod certificate;
-mod command_config;
-#[cfg(feature = "embedded")]
-mod committed;
 mod console;
 #[cfg(feature = "embedded")]
 mod demo;
 #[cfg(feature = "embedded")]
 mod dev;
-mod dry_run;
-#[cfg(feature = "embedded")]
-mod embedded;
-mod failure;
-mod findings;
 mod group;
 mod hints;
-mod interrupt;
-#[cfg(feature = "embedded")]
-mod kafka_name;
 mod manual;
 mod master_key;
 mod mirror;
-mod output;
-mod point_time;
-#[cfg(feature = "embedded")]
-mod points;
 mod quorum;
 mod quota;
-#[cfg(feature = "embedded")]
-mod record_lines;
 mod remote;
-#[cfg(feature = "embedded")]
-mod restore;
-#[cfg(feature = "embedded")]
-mod revert;
 mod runbook;
-mod session;
-mod site;
-mod stakes;
 mod standby;
 mod status;
 mod storage;
-#[cfg(feature = "embedded")]
-mod store_name;
-mod target;
-mod terminal;
-mod toml_file;
 mod topic;
 mod user;
 mod verify;
-pub mod window_bound;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
-use common::words;
-use kagami_report::status::verdict;
+#[cfg(feature = "embedded")]
+use cli_backup::{restore, revert};
+use cli_support::failure::Failure;
+use cli_support::{interrupt, output};
 
-use crate::failure::Failure;
 pub use crate::standby::check_standby_file;
 
 #[derive(Parser)]

@@ -4,15 +4,14 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use cli_support::admin::quorum;
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::target::AnyTarget;
 use common::security::MasterKeys;
 use common::security::sealing::{self, KeyFileError, KeyId};
 use protocol::quorum::MasterKeyUse;
 use serde_json::{Value, json};
-
-use crate::failure::Failure;
-use crate::output;
-use crate::quorum::describe;
-use crate::target::AnyTarget;
 
 const SPREAD: &str = "Copy the file to all nodes, and restart them one by one.";
 
@@ -27,7 +26,7 @@ pub enum MasterKeyCommand {
         /// The key file.
         #[arg(long, value_name = "FILE")]
         file: PathBuf,
-        #[arg(long, help = crate::dry_run::HELP)]
+        #[arg(long, help = cli_support::dry_run::HELP)]
         dry_run: bool,
     },
     /// Show the ids of the keys in a key file.
@@ -52,7 +51,7 @@ pub enum MasterKeyCommand {
         /// The key file.
         #[arg(long, value_name = "FILE")]
         file: PathBuf,
-        #[arg(long, help = crate::dry_run::HELP)]
+        #[arg(long, help = cli_support::dry_run::HELP)]
         dry_run: bool,
     },
     /// Take a key out of a key file, if the cluster says that it no longer needs the key.
@@ -69,7 +68,7 @@ pub enum MasterKeyCommand {
         file: PathBuf,
         #[command(flatten)]
         target: AnyTarget,
-        #[arg(long, help = crate::dry_run::HELP)]
+        #[arg(long, help = cli_support::dry_run::HELP)]
         dry_run: bool,
     },
 }
@@ -104,7 +103,7 @@ fn new(file: &Path, dry_run: bool) -> Result<(), Failure> {
         return Ok(());
     }
     show(&if matches!(file.try_exists(), Ok(false)) { Vec::new() } else { read(file)? });
-    crate::dry_run::done(&format!("{} would get a new key.", file.display()), Value::Null)
+    cli_support::dry_run::done(&format!("{} would get a new key.", file.display()), Value::Null)
 }
 
 fn promote(id: KeyId, file: &Path, dry_run: bool) -> Result<(), Failure> {
@@ -116,7 +115,10 @@ fn promote(id: KeyId, file: &Path, dry_run: bool) -> Result<(), Failure> {
     }
     if dry_run {
         show(&keys);
-        return crate::dry_run::done(&format!("Key {id} would be the first key of {name}."), Value::Null);
+        return cli_support::dry_run::done(
+            &format!("Key {id} would be the first key of {name}."),
+            Value::Null,
+        );
     }
     show(&ids(file, sealing::promote_key(file, id))?);
     output::done(&format!("Key {id} is the first key of {name}. {SPREAD}"), Value::Null)
@@ -124,7 +126,7 @@ fn promote(id: KeyId, file: &Path, dry_run: bool) -> Result<(), Failure> {
 
 async fn remove(id: KeyId, file: &Path, target: AnyTarget, dry_run: bool) -> Result<(), Failure> {
     let (keys, name) = (read(file)?, file.display());
-    let secrets = describe::secrets(&describe::ask(&mut target.session()?).await?)?;
+    let secrets = quorum::secrets(&quorum::ask(&mut target.session()?).await?)?;
     let uses = secrets.map(|secrets| secrets.keys).unwrap_or_default();
     check_removal(id, &keys, &uses).map_err(|why| Failure::refused(format!("key {id} must stay: {why}")))?;
     if !keys.contains(&id) {
@@ -133,7 +135,7 @@ async fn remove(id: KeyId, file: &Path, target: AnyTarget, dry_run: bool) -> Res
     }
     if dry_run {
         show(&keys);
-        return crate::dry_run::done(&format!("Key {id} would be removed from {name}."), Value::Null);
+        return cli_support::dry_run::done(&format!("Key {id} would be removed from {name}."), Value::Null);
     }
     show(&ids(file, sealing::remove_key(file, id))?);
     output::done(&format!("Removed key {id} from {name}. {SPREAD}"), Value::Null)

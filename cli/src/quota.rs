@@ -3,17 +3,17 @@
 use std::net::IpAddr;
 
 use clap::{Args, Subcommand};
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::target::{AnyTarget, ServerTarget};
+use cli_support::{dry_run, output};
 use common::metadata::quotas::{Entity, Name, Quota};
+use common::words;
 use protocol::StrBytes;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use protocol::messages::describe_client_quotas_request::ComponentData;
 use protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use serde_json::{Value, json};
-
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::target::{AnyTarget, ServerTarget};
-use crate::{dry_run, output, words};
 
 const MATCH_NAME: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;

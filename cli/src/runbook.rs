@@ -2,10 +2,9 @@
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use cli_support::failure::Failure;
+use cli_support::output;
 use serde_json::json;
-
-use crate::failure::Failure;
-use crate::output;
 
 macro_rules! runbooks {
     ($($name:literal),* $(,)?) => {

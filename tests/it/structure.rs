@@ -3,7 +3,7 @@
 //!
 //! It reads text, not types: `use` items and paths that begin with `crate`, `super` or the name of one of our crates.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -58,6 +58,27 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
     ),
     ("broker", "broker", &[&["main"], &["server"], &["api"]]),
     ("broker/groups", "broker_groups", &[&["group", "transaction", "share"]]),
+    // The verbs. What they share is in `cli/support`, which can import none of them.
+    (
+        "cli",
+        "cli",
+        &[
+            &["main", "hints", "manual", "backup", "console", "demo", "dev", "quorum", "standby", "topic"],
+            &["acl", "brokers", "certificate", "group", "master_key", "mirror", "quota", "storage", "user"],
+            &["remote", "runbook", "status", "verify"],
+        ],
+    ),
+    (
+        "cli/backup",
+        "cli_backup",
+        &[
+            &["revert"],
+            &["run"],
+            &["store"],
+            &["restore", "embedded", "record_lines"],
+            &["points", "rebuild", "committed", "kafka_name"],
+        ],
+    ),
 ];
 
 type Layers = &'static [&'static [&'static str]];
@@ -65,17 +86,6 @@ type Layers = &'static [&'static [&'static str]];
 /// A crate, a module in it, and the layers of that module. These layers are coarser: modules of one layer may know each
 /// other, and each module that is not named stands in a last layer. `a::b` has a layer apart from the rest of `a`.
 const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
-    (
-        "cli",
-        &[],
-        &[
-            &["main", "manual", "console", "dev", "demo", "standby", "backup", "revert", "embedded"],
-            &["mirror", "verify", "group", "restore"],
-            &["points"],
-            &["status", "topic", "user"],
-            &["admin"],
-        ],
-    ),
     (
         "controller",
         &["control", "mirror"],
@@ -154,6 +164,9 @@ const FROM_ABOVE: &[(&str, &[&str])] = &[
 const CRATES: &[&str] =
     &["protocol", "common", "raft-log", "reason", "mirror", "report", "controller", "broker", "cli"];
 
+/// A crate compiles in one thread, and its size decides how much memory that needs (ADR 166 and 191).
+const MOST_LINES_OF_A_CRATE: usize = 55_000;
+
 /// The crates that may use only a part of what they depend on: a whole crate, or a module of one.
 const PARTLY_USED: &[(&str, &[&str])] = &[
     ("raft-log", &["protocol", "common::process", "common::network", "common::ids"]),
@@ -162,22 +175,17 @@ const PARTLY_USED: &[(&str, &[&str])] = &[
 
 /// The command's files and folders that may use the daemons' code: they run it.
 const EMBEDDED: &[&str] = &[
+    "cli/backup/",
     "cli/src/backup/",
-    "cli/src/committed.rs",
     "cli/src/dev/mod.rs",
-    "cli/src/embedded.rs",
-    "cli/src/point_time.rs",
-    "cli/src/points/",
     "cli/src/quorum/recover.rs",
     "cli/src/remote/bucket.rs",
-    "cli/src/restore/",
-    "cli/src/revert/",
-    "cli/src/storage/rebuild/mod.rs",
-    "cli/src/storage/rebuild/preview.rs",
+    "cli/src/storage/rebuild.rs",
     "cli/src/storage/restore.rs",
-    "cli/src/store_name.rs",
     "cli/src/storage/separate.rs",
     "cli/src/topic/dump.rs",
+    "cli/support/src/point_time.rs",
+    "cli/support/src/store_name.rs",
 ];
 
 /// Folders in which every file is pure. Beside them each file is whose head says PURE.
@@ -227,7 +235,7 @@ pub fn root() -> PathBuf {
 pub fn sources(folder: &str) -> Vec<Source> {
     let mut found = Vec::new();
     let mut folders = vec![root().join(folder).join("src")];
-    if folder == "broker" {
+    if ["broker", "cli"].contains(&folder) {
         // Its layers are crates in its folder.
         let inner = fs::read_dir(root().join(folder)).expect("a crate").flatten();
         folders.extend(inner.map(|entry| entry.path().join("src")).filter(|path| path.is_dir()));
@@ -405,7 +413,7 @@ fn each_layer_uses_only_those_below_it() {
 }
 
 #[test]
-fn no_layer_of_the_command_or_of_mirroring_uses_a_higher_one() {
+fn no_inner_layer_uses_a_higher_one() {
     let mut wrong = Vec::new();
     for (folder, parent, layers) in INNER_LAYERS {
         let layer_of = |path: &[String]| {
@@ -423,6 +431,30 @@ fn no_layer_of_the_command_or_of_mirroring_uses_a_higher_one() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// Counts the crate's tests too. A folder with its own manifest is another crate.
+fn count_lines(folder: &Path, of_crate: &Path, lines: &mut BTreeMap<PathBuf, usize>) {
+    let of_crate = if folder.join("Cargo.toml").exists() { folder } else { of_crate };
+    for path in fs::read_dir(folder).expect("a folder of the workspace").flatten().map(|entry| entry.path()) {
+        if path.is_dir() {
+            count_lines(&path, of_crate, lines);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = fs::read_to_string(&path).expect("a source file");
+            *lines.entry(of_crate.to_path_buf()).or_default() += text.lines().count();
+        }
+    }
+}
+
+#[test]
+fn no_crate_of_the_product_is_too_large() {
+    let mut lines = BTreeMap::new();
+    for folder in CRATES.iter().map(|folder| root().join(folder)) {
+        count_lines(&folder, &folder, &mut lines);
+    }
+    assert!(lines.len() > CRATES.len(), "the crates inside broker and cli count apart: {lines:?}");
+    lines.retain(|_, lines| *lines > MOST_LINES_OF_A_CRATE);
+    assert!(lines.is_empty(), "split these crates: {lines:?}");
 }
 
 #[test]

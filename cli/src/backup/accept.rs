@@ -3,19 +3,18 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use cli_backup::points::acceptances::{Acceptance, Acceptances, LostOffsets, matching};
+use cli_backup::points::failures::unread;
+use cli_backup::restore::account::partition_name;
+use cli_backup::store::{Place, time};
+use cli_support::failure::Failure;
+use cli_support::terminal::{self, Consent};
+use cli_support::{dry_run, output, store_name};
 use common::config::remote_store::StoreConfig;
 use common::metadata::tier::LossCause;
 use common::topic_patterns::TopicPatterns;
 use common::words::{duration_ms, quoted, some_of};
 use serde_json::{Value, json};
-
-use super::store::{Place, time};
-use crate::failure::Failure;
-use crate::points::acceptances::{Acceptance, Acceptances, LostOffsets, matching};
-use crate::points::failures::unread;
-use crate::restore::account::partition_name;
-use crate::terminal::{self, Consent};
-use crate::{dry_run, output, store_name};
 
 const ANSWER: &str = "accept";
 

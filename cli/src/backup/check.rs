@@ -6,6 +6,20 @@ use std::time::Duration;
 
 use broker_tier::points::rebuild::FoundPoint;
 use clap::Args;
+use cli_backup::points::history::History;
+use cli_backup::points::is_restorable;
+use cli_backup::points::judge::Incident;
+use cli_backup::points::reading::Judged;
+use cli_backup::restore::account::{Kind, partition_name};
+use cli_backup::restore::backup::{Backup, Choice, Gaps, SavedPartition, SavedTopic};
+use cli_backup::restore::bucket::Bucket;
+use cli_backup::restore::point::Wanted;
+use cli_backup::restore::records::Records;
+use cli_backup::store::{Place, time};
+use cli_support::failure::Failure;
+use cli_support::point_time::time_ms;
+use cli_support::terminal::Progress;
+use cli_support::{interrupt, output};
 use common::ids::{TopicId, TopicIdPartition};
 use common::mirror_state::SourceGone;
 use common::process::clock::{Clock, SystemClock};
@@ -13,21 +27,6 @@ use common::topic_patterns::TopicPatterns;
 use common::words::{bytes, count, duration_ms, number, rfc3339, some_of};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
-
-use super::store::{Place, time};
-use crate::failure::Failure;
-use crate::point_time::time_ms;
-use crate::points::history::History;
-use crate::points::is_restorable;
-use crate::points::judge::Incident;
-use crate::points::reading::Judged;
-use crate::restore::account::{Kind, partition_name};
-use crate::restore::backup::{Backup, Choice, Gaps, SavedPartition, SavedTopic};
-use crate::restore::bucket::Bucket;
-use crate::restore::point::Wanted;
-use crate::restore::records::Records;
-use crate::terminal::Progress;
-use crate::{interrupt, output};
 
 /// Each holds a piece of its log.
 const PARTITIONS_AT_ONCE: usize = 16;
@@ -53,7 +52,7 @@ pub struct Arguments {
     #[arg(long)]
     read_data: bool,
     /// With --read-data: the bytes a second that the command reads from the bucket, such as 500kB or 50MB.
-    #[arg(long, value_name = "RATE", value_parser = crate::brokers::rate, requires = "read_data")]
+    #[arg(long, value_name = "RATE", value_parser = cli_support::arguments::rate, requires = "read_data")]
     throttle: Option<u64>,
 }
 
@@ -294,7 +293,7 @@ fn add_ages(
     for topic in &backup.topics {
         let (topic_id, image) = (TopicId(topic.id), found.snapshot.topic_by_id(TopicId(topic.id)));
         // Nothing is left to copy of such a topic. If Kafka has a new one of its name, that is missing.
-        let is_set_aside = image.is_some_and(|it| crate::points::set_aside_by_name(it).is_some());
+        let is_set_aside = image.is_some_and(|it| cli_backup::points::set_aside_by_name(it).is_some());
         if is_set_aside || image.and_then(|it| it.mirror.as_ref()?.source_gone) == Some(SourceGone::Deleted) {
             continue;
         }

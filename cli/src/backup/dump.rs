@@ -6,26 +6,25 @@ use broker_tier::points::format::GroupKind;
 use broker_tier::points::held::groups_of;
 use broker_tier::points::rebuild::FoundPoint;
 use clap::{ArgGroup, Args};
+use cli_backup::committed::Log;
+use cli_backup::points::failures::unusable;
+use cli_backup::points::is_restorable;
+use cli_backup::points::reading::Judged;
+use cli_backup::record_lines::{Lines, key_of};
+use cli_backup::restore::account::partition_name;
+use cli_backup::restore::backup::{Backup, Choice};
+use cli_backup::restore::bucket::Bucket;
+use cli_backup::restore::older_points::judge_and_choose;
+use cli_backup::restore::point::{Wanted, as_listed};
+use cli_backup::restore::saved_access;
+use cli_backup::restore::timeline::{Reader, Stretch, Timeline};
+use cli_backup::store::Place;
+use cli_support::failure::Failure;
+use cli_support::point_time::{PointTime, time_ms};
+use cli_support::{acl_rows, output};
 use common::topic_patterns::TopicPatterns;
 use common::words::some_of;
 use serde_json::{Map, Value, json};
-
-use super::store::Place;
-use crate::committed::Log;
-use crate::failure::Failure;
-use crate::point_time::{PointTime, time_ms};
-use crate::points::failures::unusable;
-use crate::points::is_restorable;
-use crate::points::reading::Judged;
-use crate::record_lines::{Lines, key_of};
-use crate::restore::account::partition_name;
-use crate::restore::backup::{Backup, Choice};
-use crate::restore::bucket::Bucket;
-use crate::restore::older_points::judge_and_choose;
-use crate::restore::point::{Wanted, as_listed};
-use crate::restore::saved_access;
-use crate::restore::timeline::{Reader, Stretch, Timeline};
-use crate::{acl, output};
 
 #[derive(Args)]
 #[command(
@@ -186,7 +185,7 @@ fn metadata(arguments: &Arguments, found: &FoundPoint) -> Result<Vec<Value>, Fai
             let is_of_topic = acl.resource_type == common::security::acl::ResourceType::Topic;
             arguments.topic.as_ref().is_none_or(|name| is_of_topic && acl.fits_name(name))
         };
-        lines.extend(acls.filter(concerns).map(acl::value_of));
+        lines.extend(acls.filter(concerns).map(acl_rows::value_of));
     } else if arguments.quotas {
         lines.extend(access.quotas.iter().map(|((entity, quota), limit)| {
             let parts = entity

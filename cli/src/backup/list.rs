@@ -4,8 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_tier::moment::{Moment, is_saved};
 use broker_tier::points::reading::{ReadError, StoredPoint};
+use broker_tier::points::wipes::is_deleted_at_source;
 use broker_tier::reader::history::History as Log;
 use clap::Args;
+use cli_backup::points::failures::unread;
+use cli_backup::points::history::Point;
+use cli_backup::points::is_restorable;
+use cli_backup::points::judge::Incident;
+use cli_backup::points::reading::Judged;
+use cli_backup::restore::bucket::Bucket;
+use cli_backup::store::{Place, shown_places, time};
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::point_time::PointTime;
+use cli_support::terminal::Progress;
 use common::ids::TopicIdPartition;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
@@ -13,21 +25,6 @@ use common::words::{bytes, count, duration_ms, number, rfc3339, some_of, total};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
-use super::store::{Place, time};
-use crate::failure::Failure;
-use crate::output;
-use crate::point_time::PointTime;
-use crate::points::failures::unread;
-use crate::points::history::Point;
-use crate::points::judge::Incident;
-use crate::points::reading::Judged;
-use crate::points::{is_deleted_at_source, is_restorable};
-use crate::restore::bucket::Bucket;
-use crate::terminal::Progress;
-
-/// About so many points are spread over the table. Each costs a read of its metadata.
-const SPREAD_ROWS: usize = 10;
-const NEWEST_ROWS: usize = 3;
 const SHOWN_TOPICS: usize = 30;
 const PARTITIONS_AT_ONCE: usize = 96;
 
@@ -107,16 +104,6 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         "incidents": Value::from_iter(incidents.iter().map(|incident| place.incident_value(incident))),
     }));
     Ok(())
-}
-
-/// The places in `points` that get a row.
-fn shown_places(points: &[Point], chosen: usize, incidents: &[Incident]) -> BTreeSet<usize> {
-    let (all, before_incidents) = (points.len(), BTreeSet::from_iter(incidents.iter().map(|it| it.point)));
-    let mut shown = BTreeSet::from_iter((0..all).step_by(all.div_ceil(SPREAD_ROWS).max(1)));
-    shown.extend((0..all.min(NEWEST_ROWS)).chain([chosen, all.saturating_sub(1)]));
-    shown.extend(points.iter().position(Point::is_complete));
-    shown.extend((0..all).filter(|at| before_incidents.contains(&points[*at].id)).take(SPREAD_ROWS));
-    shown
 }
 
 /// The inner error says why the point cannot be read.
@@ -248,17 +235,4 @@ fn topic_value(topic: &Topic) -> Value {
         "complete_until": topic.complete_ms.map(rfc3339),
         "deleted": topic.is_deleted,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::points::history::tests::history;
-
-    #[test]
-    fn of_hundreds_of_points_a_few_are_shown_and_the_one_before_a_deletion_is_among_them() {
-        let history = history(&[vec![None; 333], vec![Some(false); 531]].concat());
-        let shown = shown_places(&history.points, 500, &history.incidents());
-        assert!(shown.len() <= 15 && [0, 333, 500, 863].iter().all(|at| shown.contains(at)), "{shown:?}");
-    }
 }

@@ -1,6 +1,6 @@
 //! `kagami backup`: a backup of Apache Kafka in a bucket (ADR 172), which `run` writes (ADR 171).
 //!
-//! `list`, `check`, `dump` and `accept` need only the `store`, whose points `crate::points` judges. `run` holds the
+//! `list`, `check`, `dump` and `accept` need only the `store`, whose points `cli_backup::points` judges. `run` holds the
 //! records of each incident until `accept` gives them up (ADR 176).
 
 mod accept;
@@ -8,14 +8,11 @@ pub mod allocator;
 mod check;
 mod dump;
 mod list;
-mod run;
-pub mod store;
 pub mod unit_file;
 
 use clap::Subcommand;
-
-pub use self::run::has_stopped;
-use crate::failure::Failure;
+use cli_backup::run;
+use cli_support::failure::Failure;
 
 #[derive(Subcommand)]
 pub enum BackupCommand {

@@ -4,9 +4,8 @@
 use std::ffi::OsString;
 use std::path::Path;
 
+use cli_support::failure::Failure;
 use common::process::properties_file::read_text;
-
-use crate::failure::Failure;
 
 /// `line` is a whole command line, with the program.
 pub fn expand(mut line: Vec<OsString>) -> Result<Vec<OsString>, Failure> {

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cli_support::session::Session;
 use common::disks::left_by_moves_bytes;
 use protocol::messages::describe_log_dirs_response::{INCLUDE_MOVES_TAG, MoveObstacle};
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use super::survey::Key;
-use crate::session::Session;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 

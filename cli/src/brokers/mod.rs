@@ -14,7 +14,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use cli_support::failure::{self, Failure};
+use cli_support::session::Session;
+use cli_support::target::ServerTarget;
+use cli_support::{dry_run, interrupt, output};
 use common::metadata::moves::DRAINED_BROKERS;
+use common::words;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -22,10 +27,6 @@ use self::moves::Edit;
 use self::plan::{Goal, Plan};
 use self::set_aside::SetAside;
 use self::survey::{Key, Survey};
-use crate::failure::{self, Failure};
-use crate::session::Session;
-use crate::target::ServerTarget;
-use crate::{dry_run, interrupt, output, words};
 
 const GOES_ON: &str =
     "The cluster finishes the moves that it has accepted. To go on, run the same command again";
@@ -79,13 +80,6 @@ pub struct Options {
     dry_run: bool,
     #[command(flatten)]
     target: ServerTarget,
-}
-
-pub fn rate(text: &str) -> Result<u64, String> {
-    let bytes = text.parse::<bytesize::ByteSize>().ok().map(|size| size.as_u64());
-    // A small b may stand for bits.
-    let bytes = bytes.filter(|bytes| (1..=i64::MAX.unsigned_abs()).contains(bytes) && !text.ends_with('b'));
-    bytes.ok_or_else(|| "give a number of bytes above 0, such as 500kB, 1.5MB or 50MiB".to_owned())
 }
 
 pub async fn run(command: BrokerCommand) -> Result<(), Failure> {

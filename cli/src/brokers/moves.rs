@@ -3,8 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::terminal::Progress;
 use common::metadata::moves::REASSIGNMENT_RATE;
 use common::pauses::Pauses;
+use common::words;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::elect_leaders_request::TopicPartitions;
@@ -19,10 +23,6 @@ use tokio::time::Instant;
 use super::plan::Move;
 use super::survey::{self, BROKER_RESOURCE, Key, Survey};
 use super::{disks, stalls};
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::terminal::Progress;
-use crate::words;
 
 /// The controller decides a request in one step, and answers no heartbeat meanwhile.
 const MOVES_PER_REQUEST: usize = 5_000;

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use cli_support::failure::Failure;
+use cli_support::output;
+use common::words;
 use serde_json::{Value, json};
 
 use super::disks::Disks;
 use super::plan::{Broker, Obstacle, Plan};
 use super::stalls;
 use super::survey::Survey;
-use crate::failure::Failure;
-use crate::{output, words};
 
 fn state(broker: &Broker) -> &'static str {
     match (broker.is_registered, broker.is_running) {

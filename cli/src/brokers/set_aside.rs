@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::session::Session;
+use common::words;
 use protocol::messages::DescribeLogDirsRequest;
 use protocol::messages::describe_log_dirs_response::{INCLUDE_SET_ASIDE_TAG, SetAsideFiles};
 use serde_json::json;
-
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::{output, words};
 
 /// Short, because the key of a stolen broker is revoked only after this question.
 const PATIENCE: Duration = Duration::from_secs(5);

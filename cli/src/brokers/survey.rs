@@ -3,8 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cli_support::failure::Failure;
+use cli_support::session::Session;
 use common::config::HostPort;
 use common::metadata::moves::{DRAINED_BROKERS, broker_ids};
+use common::words;
 use protocol::StrBytes;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
@@ -16,9 +19,6 @@ use tokio::time::{Instant, sleep};
 
 use super::disks::{self, Disks};
 use super::plan::{Broker, Partition};
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::words;
 
 pub const BROKER_RESOURCE: i8 = 4;
 /// Brokers learn of a new or deleted topic one after the other, so a survey that does not add up is repeated.

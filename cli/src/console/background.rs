@@ -5,6 +5,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cli_support::admin::metadata::cluster_id;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::site::Site;
 use kagami_report::status::Status;
 use protocol::ApiKey;
 use protocol::mirror::DescribeMirrorOperationsRequest;
@@ -14,10 +18,6 @@ use tokio::time::sleep;
 use super::seen::Product;
 use super::view::View;
 use super::watching::{CLIENT_ID, INTERVAL, LIMIT, Watched};
-use crate::admin::metadata::cluster_id;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::site::Site;
 
 /// A source that is dead, or that refuses the login, is asked again after this time.
 const SOURCE_PAUSE: Duration = Duration::from_secs(5);
@@ -35,8 +35,7 @@ pub async fn follow_operations(watched: &Watched) {
 }
 
 fn may_have_operations(status: &Status) -> bool {
-    let level = status.report.as_ref().and_then(|facts| facts.level());
-    level >= Some(STORED_OPERATIONS_LEVEL) && !status.mirrors.is_empty()
+    status.report.is_some() && !status.mirrors.is_empty()
 }
 
 /// `kept` is the session of the last answer, which saves a login each second.

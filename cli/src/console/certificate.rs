@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use cli_support::failure::Failure;
 use common::config::Properties;
 use common::process::concurrent::spawn_blocking;
 use common::security::Settings;
@@ -10,7 +11,6 @@ use common::security::tls::{TlsContext, TlsSettings};
 use tokio::time::sleep;
 
 use super::read;
-use crate::failure::Failure;
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 

@@ -4,10 +4,9 @@
 use std::collections::VecDeque;
 
 use common::metadata::commands::is_release;
+use common::words::{duration_ms, rfc3339};
 use maud::{Html, html};
 use protocol::mirror::mirror_commands::HistoryEntry;
-
-use crate::words::{duration_ms, rfc3339};
 
 const WIDTH: i64 = 900;
 const HEIGHT: i64 = 200;

@@ -34,6 +34,9 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::site::Site;
+use cli_support::{interrupt, output};
 use common::network::Entrance;
 use common::network::http::{self, HttpLimits};
 use common::process::concurrent::join_all;
@@ -46,9 +49,6 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::failure::Failure;
-use crate::site::Site;
-use crate::{interrupt, output};
 use access::{Access, Key};
 use sessions::Sessions;
 use sign_in::SignedIn;

@@ -3,9 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cli_support::admin::gather::describe_visible;
+use cli_support::admin::history;
+use cli_support::admin::observe::now_ms;
+use cli_support::failure::Failure;
+use cli_support::mirror::selection::Selection;
 use common::process::concurrent::join_all;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use kagami_mirror::topics::partitions::DescribedPartition;
 use kagami_report::status::report::Role;
 
 use super::pages::failover::Outlook;
@@ -15,14 +21,9 @@ use super::seen::{Contact, Seen, failed_over};
 use super::view::View;
 use super::watching::{LIMIT, Watched};
 use super::{Console, Visitor, surveys};
-use crate::admin::gather::DescribedPartition;
-use crate::admin::gather::describe_visible;
-use crate::admin::history;
-use crate::failure::Failure;
+use crate::mirror::failover;
 use crate::mirror::failover::source_fence::Fence;
-use crate::mirror::{Selection, failover};
 use crate::runbook;
-use crate::status::observe::now_ms;
 
 /// A preview must also come while a broker hangs, since nobody can fail over without a preview.
 const PREVIEW_LIMIT: Duration = Duration::from_secs(20);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cli_support::admin::observe::Observer;
 use common::client::{ClientError, Dialer, LoginFailure, QUICK, Staggered};
 use common::process::task::spawn_on;
 use common::security::Secret;
@@ -15,7 +16,6 @@ use tokio::time::{sleep, timeout};
 use super::view::View;
 use super::watching::{CLIENT_ID, INTERVAL, Watched};
 use super::{Console, Visitor, random};
-use crate::status::observe::Observer;
 
 /// An open connection outlives its password, so the console authenticates again after this time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cli_support::admin::observe::now_ms;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
 use kagami_mirror::status::group_survey::Survey;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::view::View;
 use super::watching::{CLIENT_ID, LIMIT, Watched};
-use crate::failure::Failure;
 use crate::group::{self, Mirrored, Source};
-use crate::session::Session;
-use crate::status::observe::now_ms;
 
 /// Below the time after which a page counts as out of date.
 const SURVEY_LIMIT: Duration = Duration::from_secs(10);

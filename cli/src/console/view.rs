@@ -3,6 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use cli_support::admin::observe::Observer;
+use cli_support::failure::Failure;
+use cli_support::site::Site;
 use common::process::concurrent::join_all;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use tokio::sync::{Mutex, watch};
@@ -10,10 +13,7 @@ use tokio::sync::{Mutex, watch};
 use super::background;
 use super::pages::failover::Run;
 use super::watching::{Watched, ask_controllers, keep_looking};
-use crate::failure::Failure;
-use crate::site::Site;
 use crate::status::known_source;
-use crate::status::observe::Observer;
 
 pub struct View {
     /// Who has signed in. `None`: the view has the users of the cluster files.

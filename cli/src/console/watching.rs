@@ -3,6 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cli_support::admin::history::{is_release, read_if_kept};
+use cli_support::admin::metadata::cluster_id;
+use cli_support::admin::observe::Observer;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::site::Site;
+use cli_support::target::Addresses;
 use common::client::QUICK;
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::Status;
@@ -16,16 +23,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use super::seen::{Contact, Seen, Takeover, answering_brokers, failed_over};
 use super::surveys::Surveys;
 use super::view::View;
-use crate::admin::history::{is_release, read_if_kept};
-use crate::admin::metadata::cluster_id;
-use crate::failure::Failure;
 use crate::mirror::clients;
 use crate::mirror::history_order::history;
-use crate::session::Session;
-use crate::site::Site;
 use crate::status::known_source;
-use crate::status::observe::Observer;
-use crate::target::Addresses;
 
 pub const CLIENT_ID: &str = "kagami-console";
 pub const INTERVAL: Duration = Duration::from_secs(1);

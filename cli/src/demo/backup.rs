@@ -4,6 +4,13 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use cli_backup::embedded::{Embedded, Ports, Setup};
+use cli_support::admin::history::Command;
+use cli_support::admin::wait::Standing;
+use cli_support::failure::Failure;
+use cli_support::mirror::selection::Selection;
+use cli_support::site::Site;
+use cli_support::store_name;
 use common::config::Properties;
 use common::config::remote_store::StoreConfig;
 use common::config::tiering::{SYSTEM_ENABLE, TIER_NEW_TOPICS};
@@ -15,13 +22,7 @@ use super::client::{DemoClient, TIMEOUT_MS};
 use super::data::{self, CODECS, RECORDS_PER_BATCH};
 use super::report::Report;
 use super::{BatchAt, LIMIT, MIRROR, PARTITIONS, TOPIC, consume_at_copy, consume_at_source, now_ms};
-use crate::admin::history::Command;
-use crate::admin::wait::Standing;
-use crate::embedded::{Embedded, Ports, Setup};
-use crate::failure::Failure;
-use crate::mirror::{Selection, failover};
-use crate::site::Site;
-use crate::store_name;
+use crate::mirror::failover;
 
 const COMPACTED_TOPIC: &str = "customers";
 const PAUSE: Duration = Duration::from_millis(50);

@@ -10,10 +10,9 @@ use axum::http::header::{ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use cli_support::failure::Failure;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
-
-use crate::failure::Failure;
 
 /// By path.
 type Objects = BTreeMap<String, Bytes>;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cli_support::failure::Failure;
 use common::client::{Connection, Dialer};
 use common::mirror_state::MirrorState;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -19,8 +20,6 @@ use protocol::mirror::remove_topics_from_mirror::{self, RemoveTopicsFromMirrorRe
 use protocol::{ApiRequest, ErrorCode, StrBytes};
 use tokio::time::sleep;
 use uuid::Uuid;
-
-use crate::failure::Failure;
 
 pub const TIMEOUT_MS: i32 = 30_000;
 const FETCH_BYTES: i32 = 1 << 20;

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use crate::failure::Failure;
+use cli_support::failure::Failure;
 
 #[derive(Default)]
 pub struct Compared {

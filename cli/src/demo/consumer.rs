@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cli_support::failure::Failure;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -16,7 +17,6 @@ use uuid::Uuid;
 
 use super::client::DemoClient;
 use super::{GROUP, PARTITIONS, TOPIC};
-use crate::failure::Failure;
 
 /// Longer than the demo runs, so the member needs no heartbeats.
 const SESSION_MS: i32 = 120_000;

@@ -3,9 +3,8 @@
 use std::io::Write;
 
 use bytes::{Bytes, BytesMut};
+use cli_support::failure::Failure;
 use protocol::record_batch::{BatchBuilder, Compression, HEADER_BYTES, set_crc};
-
-use crate::failure::Failure;
 
 /// Records of one batch.
 pub const RECORDS_PER_BATCH: usize = 100;
@@ -75,8 +74,9 @@ fn xerial_snappy(body: &[u8]) -> Result<Vec<u8>, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use protocol::record_batch::{BatchHeader, check_crc};
+
+    use super::*;
 
     #[test]
     fn every_codec_gives_a_whole_batch_with_its_crc() {

@@ -2,12 +2,11 @@
 
 use std::net::SocketAddr;
 
+use cli_support::failure::Failure;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
-
-use crate::failure::Failure;
 
 pub struct Line {
     listener: TcpListener,

@@ -16,6 +16,8 @@ mod witness;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
+use cli_backup::embedded::{Embedded, Ports};
+use cli_support::failure::Failure;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -23,8 +25,6 @@ use self::client::{DemoClient, Lag};
 use self::consumer::{Consumer, await_committed};
 use self::data::{CODECS, RECORDS_PER_BATCH};
 use self::report::Report;
-use crate::embedded::{Embedded, Ports};
-use crate::failure::Failure;
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "billing";

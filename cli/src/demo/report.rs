@@ -3,10 +3,10 @@
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
+use cli_support::failure::Failure;
+use cli_support::output;
+use common::words;
 use serde_json::{Value, json};
-
-use crate::failure::Failure;
-use crate::{output, words};
 
 /// The longest name of a step.
 const NAME_COLUMNS: usize = 30;

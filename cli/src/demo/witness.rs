@@ -5,6 +5,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use cli_backup::embedded::{Embedded, Ports};
+use cli_support::admin::configs::alter_mirror;
+use cli_support::admin::{history, text};
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::site::Site;
 use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, TIMEOUT_MS};
 use common::config::witness_store::{ENDPOINT, KEY_ID, SECRET_KEY, URL};
 use protocol::mirror::DescribeMirrorsRequest;
@@ -18,12 +24,6 @@ use super::line::Line;
 use super::report::Report;
 use super::synchronous::{count_at_copy, lose_under_load, turn_on, write};
 use super::{BatchAt, LIMIT, MIRROR, PARTITIONS};
-use crate::admin::configs::alter_mirror;
-use crate::admin::{history, text};
-use crate::embedded::{Embedded, Ports};
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::site::Site;
 
 /// With the shortest timeout, a busy machine could cause a second lift, after which the copy waits for a minute.
 const CONFIGS: [(&str, &str); 2] = [(AUTOMATIC_FAILOVER, "on"), (TIMEOUT_MS, "4000")];

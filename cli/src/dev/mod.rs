@@ -7,17 +7,16 @@ use std::path::{Path, PathBuf};
 
 use broker_tier::store::Store;
 use clap::Args;
+use cli_backup::embedded::{Ports, Setup};
+use cli_support::arguments::key_values;
+use cli_support::failure::Failure;
+use cli_support::point_time::PointTime;
+use cli_support::store_name::store_in;
+use cli_support::{interrupt, output};
 use common::config::remote_store::StoreConfig;
 use common::config::witness_store;
 use common::process::daemon::SHUTDOWN_DEADLINE;
 use common::process::properties_file;
-
-use crate::embedded::{Ports, Setup};
-use crate::failure::Failure;
-use crate::point_time::PointTime;
-use crate::storage::rebuild::store_in;
-use crate::topic::key_values;
-use crate::{interrupt, output};
 
 #[derive(Args)]
 #[command(after_help = examples!("kagami dev", "kagami dev --from broker.properties --port 19092 --directory data"))]
@@ -61,7 +60,7 @@ pub async fn run(command: DevCommand) -> Result<(), Failure> {
         Some(directory) => directory.clone(),
         None => {
             temporary = tempfile::TempDir::with_prefix("kagami-dev-")
-                .map_err(|error| crate::embedded::unusable_directory(&std::env::temp_dir(), error))?;
+                .map_err(|error| cli_backup::embedded::unusable_directory(&std::env::temp_dir(), error))?;
             temporary.path().to_path_buf()
         }
     };

@@ -4,13 +4,11 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use cli_backup::embedded::{HOST, Ports, Setup, unusable_directory};
+use cli_support::failure::Failure;
+use cli_support::files::{properties_text, write_private};
 use common::config::Properties;
 use common::process::storage;
-
-use crate::embedded::{HOST, Ports, Setup, unusable_directory};
-use crate::failure::Failure;
-use crate::standby::configs::text;
-use crate::standby::folder::write_private;
 
 const USER: &str = "kagami-dev";
 const LOGIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -47,5 +45,6 @@ pub fn require_password(setup: &mut Setup, directory: &Path, ports: Ports) -> Re
         ("sasl.jaas.config", format!("{login};")),
     ]);
     let path = directory.join("client.properties");
-    write_private(&path, &text("Whoever can read this file can read the backup.", &client)).map(|()| path)
+    write_private(&path, &properties_text("Whoever can read this file can read the backup.", &client))
+        .map(|()| path)
 }

@@ -4,8 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::admin::configs::of_all_mirrors;
+use cli_support::admin::gather::describe_all;
+use cli_support::admin::text;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::stakes::{AtStake, Stakes};
+use cli_support::target::ServerTarget;
+use cli_support::terminal::Consent;
+use cli_support::{dry_run, output};
 use common::config::HostPort;
 use common::config::mirror::MirrorGroups;
+use common::words;
 use kagami_mirror::status::group_survey::Survey;
 use protocol::ErrorCode;
 use protocol::messages::{DeleteGroupsRequest, FindCoordinatorRequest, GroupId};
@@ -13,15 +23,6 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::{require_group, show, survey};
-use crate::admin::configs::of_all_mirrors;
-use crate::admin::gather::describe_all;
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
-use crate::target::ServerTarget;
-use crate::terminal::Consent;
-use crate::{dry_run, output, words};
 
 const TRY_AGAIN: Duration = Duration::from_millis(200);
 

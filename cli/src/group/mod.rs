@@ -8,6 +8,15 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use cli_support::admin::configs::visible_configs;
+use cli_support::admin::gather::{MirrorLook, look_at_visible};
+use cli_support::admin::metadata::all_topics;
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::{MirrorChoice, list_mirrors};
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::site::Site;
+use cli_support::target::ServerTarget;
 use common::client::{Dialer, QUICK, Timeouts};
 use kagami_mirror::status::group_survey::client::{self as groups, Dialled};
 use kagami_mirror::status::group_survey::{Side, Survey, released};
@@ -16,17 +25,8 @@ use protocol::ApiKey;
 use protocol::mirror::cut_detail::NO_CUTS;
 use tokio::time::Instant;
 
-use crate::admin::configs::visible_configs;
-use crate::admin::gather::{MirrorLook, look_at_visible};
-use crate::admin::metadata::all_topics;
-use crate::failure::Failure;
-use crate::mirror::choice::{MirrorChoice, list_mirrors};
-use crate::output;
 use crate::remote::restore_groups;
-use crate::session::Session;
-use crate::site::Site;
 use crate::status::known_source;
-use crate::target::ServerTarget;
 
 #[derive(Subcommand)]
 pub enum GroupCommand {

@@ -1,9 +1,8 @@
 //! PURE: a survey as tables, which the command and the console share.
 
+use cli_support::admin::printable;
+use common::words::{count, number};
 use kagami_mirror::status::group_survey::{Arrival, Figure, Side, Survey};
-
-use crate::admin::printable;
-use crate::words::{count, number};
 
 pub const UNKNOWN: &str = "unknown";
 const NOTHING: &str = "-";

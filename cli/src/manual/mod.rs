@@ -9,10 +9,11 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
+use cli_support::failure::Failure;
+use cli_support::output;
 use serde_json::json;
 
-use crate::failure::Failure;
-use crate::{Cli, output};
+use crate::Cli;
 
 #[derive(Args)]
 #[command(after_help = examples!(

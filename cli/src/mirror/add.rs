@@ -5,35 +5,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::admin::gather::copied_by;
+use cli_support::admin::history::{Command, Ended};
+use cli_support::admin::metadata::source_topics;
+use cli_support::admin::operation::Operation;
+use cli_support::admin::wait::{Wanted, watch};
+use cli_support::failure::Failure;
+use cli_support::mirror::check::{Checks, check_source};
+use cli_support::mirror::choice::MirrorChoice;
+use cli_support::mirror::selection::Selection;
+use cli_support::session::Session;
+use cli_support::target::AnyTarget;
+use cli_support::terminal::Consent;
+use cli_support::{interrupt, output};
 use common::names::is_valid_topic_name;
 use common::process::clock::{Clock, SystemClock};
 use kagami_mirror::operation::dry_run::Preview;
+use protocol::mirror::PreviewMirrorOperationRequest as Request;
 use protocol::mirror::cut_detail::PREPARING_CUTS;
-use protocol::mirror::list_source_topics::{ListSourceTopicsRequest, SourceTopic};
 use protocol::mirror::operations::{Kind, OperationConsent};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::change::plural;
-use super::check::{Checks, check_source};
-use super::choice::MirrorChoice;
 use super::cuts::{Cuts, lines};
 use super::older::OlderConsent;
-use super::plan;
-use super::preview::{self, Request};
-use super::selection::Selection;
 use super::wait::wait_until;
-use crate::admin::gather::copied_by;
-use crate::admin::history::{Command, Ended};
-use crate::admin::operation::Operation;
-use crate::admin::text;
-use crate::admin::wait::{Wanted, watch};
-use crate::failure::Failure;
+use super::{plan, preview};
 use crate::mirror::results::tell;
-use crate::session::Session;
-use crate::target::AnyTarget;
-use crate::terminal::Consent;
-use crate::{interrupt, output};
 
 /// Without `--wait` the command waits so long for the leaders' cuts, because a partition may wait for ever.
 const CUTS_WITHIN: Duration = Duration::from_secs(10);
@@ -248,7 +247,7 @@ async fn add_topics(session: &mut Session, operation: Operation, chosen: &[Chose
     // An operation looks a bare name up at the source. The older request lets that name wait for its topic.
     match chosen.iter().any(|topic| topic.topic_id.is_nil()) {
         true => operation.send_as_older_request(session).await,
-        false => operation.start(session).await,
+        false => operation.start(session).await.map(drop),
     }
 }
 
@@ -315,23 +314,6 @@ async fn choose(session: &mut Session, mirror: &str, patterns: &[String]) -> Res
             partitions: topic.partitions,
         })
         .collect())
-}
-
-/// The source's topics that the patterns choose, as a broker resolves them with the mirror's own credentials.
-pub async fn source_topics(
-    session: &mut Session,
-    mirror: &str,
-    patterns: &[String],
-) -> Result<Vec<SourceTopic>, Failure> {
-    let request = ListSourceTopicsRequest {
-        mirror_name: text(mirror),
-        groups: None,
-        patterns: patterns.iter().map(|pattern| text(pattern)).collect(),
-    };
-    let response = session.call(request).await?;
-    let what = format!("source of mirror {mirror}");
-    Failure::check(&what, response.error_code, response.error_message.as_deref())?;
-    Ok(response.topics)
 }
 
 #[cfg(test)]

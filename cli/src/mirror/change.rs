@@ -4,27 +4,28 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
+use cli_support::admin::configs::tools_for_source;
+use cli_support::admin::control::check_delete;
+use cli_support::admin::history::Command;
+use cli_support::admin::{text, was_found};
+use cli_support::arguments::key_values;
+use cli_support::failure::Failure;
+use cli_support::mirror::check::connection::check_change;
+use cli_support::mirror::choice::{MirrorChoice, list_mirrors};
+use cli_support::mirror::wish::is_connection_key;
+use cli_support::session::Session;
+use cli_support::target::AnyTarget;
+use cli_support::terminal::Consent;
+use cli_support::{command_config, dry_run, output};
 use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE, TOPICS};
+use common::words;
 use kagami_mirror::sides::borrowed_configs::lift_command;
 use protocol::mirror::{DeleteMirrorRequest, DescribeMirrorsRequest};
 use serde_json::json;
 
-use super::check::connection::check_change;
-use super::choice::{MirrorChoice, list_mirrors};
 use super::exclusion::{self, ConfigConsent, NewlyCopied};
 use super::synchronous::tell_of_mode;
-use super::wish::is_connection_key;
-use crate::admin::configs::tools_for_source;
-use crate::admin::control::check_delete;
-use crate::admin::history::Command;
-use crate::admin::{text, was_found};
-use crate::failure::Failure;
 use crate::mirror::results::tell;
-use crate::session::Session;
-use crate::target::AnyTarget;
-use crate::terminal::Consent;
-use crate::topic::key_values;
-use crate::{command_config, dry_run, output, words};
 
 #[derive(Args)]
 #[command(after_help = examples!(

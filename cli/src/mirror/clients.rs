@@ -3,14 +3,13 @@
 
 use std::time::Duration;
 
+use cli_support::admin::printable;
+use cli_support::session::Session;
 use kagami_mirror::reason::ReasonCode;
+use kagami_report::status::verdict::Verdict;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::roles::{ClientListener, DescribedListener, DescribedSite, ListenerState, Role};
 use tokio::time::{Instant, sleep};
-
-use crate::admin::printable;
-use crate::session::Session;
-use crate::verdict::Verdict;
 
 /// A broker opens its listener a moment after it shows the partitions as writable.
 const OPENS_WITHIN: Duration = Duration::from_secs(2);

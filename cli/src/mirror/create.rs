@@ -4,33 +4,33 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use common::config::client_file::without_schemes;
+use cli_support::admin::configs::visible_configs;
+use cli_support::admin::gather::settled_verdict;
+use cli_support::admin::{text, was_found};
+use cli_support::arguments::key_values;
+use cli_support::failure::Failure;
+use cli_support::mirror::check::{Checks, check_source, require_kagami};
+use cli_support::mirror::choice::NameArgument;
+use cli_support::mirror::creation::{Purpose, create, require_same};
+use cli_support::mirror::wish::Wish;
+use cli_support::session::Session;
+use cli_support::site::Site;
+use cli_support::target::AnyTarget;
+use cli_support::{command_config, dry_run, output};
+use common::config::client_file::{BOOTSTRAP_SERVERS, without_schemes};
 use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE};
 use common::config::mirror::topics::INCLUDE;
+use common::words;
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::command::Access;
 use kagami_report::status::mirror_findings::start_patterns;
-use protocol::ErrorCode;
-use protocol::mirror::{CreateMirrorRequest, DescribeMirrorsRequest};
+use kagami_report::status::verdict::{Verdict, code};
+use protocol::mirror::DescribeMirrorsRequest;
 use serde_json::json;
 
 use super::add::add_new_topics;
-use super::check::{Checks, check_source, require_kagami};
 use super::swapped::advice_to_create;
 use super::synchronous::tell_of_mode;
-use super::wish::Wish;
-use crate::admin::configs::{Stored, visible_configs, wire_configs};
-use crate::admin::gather::settled_verdict;
-use crate::admin::{text, was_found};
-use crate::command_config::{self, BOOTSTRAP_SERVERS};
-use crate::failure::Failure;
-use crate::mirror::choice::NameArgument;
-use crate::session::Session;
-use crate::site::Site;
-use crate::target::AnyTarget;
-use crate::topic::key_values;
-use crate::verdict::{Verdict, code};
-use crate::{dry_run, output, words};
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -192,7 +192,7 @@ async fn print_verdict(session: &mut Session, mirror: &str) {
             });
             let found = lasting.findings();
             if !found.is_empty() {
-                println!("{}", crate::findings::text(&found, &session.site().access()));
+                println!("{}", cli_support::findings::text(&found, &session.site().access()));
             }
         }
         Err(why) => println!("not checked: how the copy differs from its source: {why}"),
@@ -246,56 +246,6 @@ async fn checked(session: &mut Session, wish: &Wish, arguments: &CreateArguments
         }
         _ => Ok(checks),
     }
-}
-
-/// Makes no check. `false`: the mirror was there already, with these configs.
-pub async fn create_mirror(
-    session: &mut Session,
-    mirror: &str,
-    configs: &BTreeMap<String, String>,
-    purpose: Purpose,
-) -> Result<bool, Failure> {
-    create(session, &Wish::new(mirror.to_owned(), configs.clone(), None)?, false, purpose).await
-}
-
-#[derive(Clone, Copy, PartialEq)]
-pub enum Purpose {
-    Ordinary,
-    /// A failback or a switchover adds the topics next.
-    WayBack,
-}
-
-async fn create(
-    session: &mut Session,
-    wish: &Wish,
-    has_same_login: bool,
-    purpose: Purpose,
-) -> Result<bool, Failure> {
-    let request = CreateMirrorRequest {
-        mirror_name: Some(text(&wish.mirror)),
-        config: wire_configs(&wish.configs),
-        way_back: purpose == Purpose::WayBack,
-    };
-    let what = format!("mirror {}", wish.mirror);
-    let response = session.change(&what, request).await?.response;
-    // An earlier try may have created the mirror, and its answer was lost.
-    if response.error_code == ErrorCode::MirrorAlreadyExists.code()
-        && let Some(stored) = visible_configs(session, &wish.mirror).await?
-    {
-        return require_same(wish, &stored, has_same_login).map(|()| false);
-    }
-    Failure::check(&what, response.error_code, response.error_message.as_deref()).map(|()| true)
-}
-
-fn require_same(wish: &Wish, stored: &Stored, has_same_login: bool) -> Result<(), Failure> {
-    let keys = words::some_of(wish.differences(stored, true).into_iter().map(|difference| difference.key));
-    let why = match keys.is_empty() {
-        true if has_same_login || !wish.has_secrets() => return Ok(()),
-        true => "its secrets differ, or could not be compared".to_owned(),
-        false => format!("it differs in {keys}"),
-    };
-    let why = format!("the mirror exists, and {why}. Nothing was changed; use mirror alter");
-    Err(Failure::code(&format!("mirror {}", wish.mirror), ErrorCode::MirrorAlreadyExists.code(), Some(&why)))
 }
 
 #[cfg(test)]

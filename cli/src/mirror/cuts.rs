@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use common::words::{self, count};
+use kagami_mirror::topics::partitions::{DescribedPartition, not_negative};
 use protocol::mirror::cut_detail::{CutDetail, OpenTransaction};
 use serde_json::{Value, json};
 
 use super::older::OlderFiles;
-use crate::admin::gather::{DescribedPartition, not_negative};
-use crate::words::{self, count};
 
 #[derive(Clone, Debug)]
 pub struct Cut {

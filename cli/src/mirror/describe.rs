@@ -2,19 +2,20 @@
 
 use std::time::Duration;
 
+use cli_support::admin::gather::{Reports, describe_with_reports};
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::list_mirrors;
+use cli_support::mirror::selection::Selection;
+use cli_support::output;
+use cli_support::target::AnyTarget;
 use common::process::clock::utc;
+use kagami_mirror::topics::partitions::DescribedPartition;
 use kagami_report::json::{AclSync, OffsetSync, PartitionRow, Push, Synchronous};
+use kagami_report::status::synchronous;
 use protocol::StrBytes;
 use serde_json::{Value, json};
 
-use super::choice::list_mirrors;
-use super::selection::Selection;
 use super::{acls, group_offsets};
-use crate::admin::gather::{DescribedPartition, Reports, describe_with_reports};
-use crate::failure::Failure;
-use crate::output;
-use crate::status::synchronous;
-use crate::target::AnyTarget;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 

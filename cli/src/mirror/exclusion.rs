@@ -5,26 +5,22 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use cli_support::admin::configs::{Stored, alter_mirror, configs_of};
+use cli_support::admin::text;
+use cli_support::failure::Failure;
+use cli_support::mirror::alteration::{self, asks_source_to_wait, has_secret, operation, protects_records};
+use cli_support::session::Session;
+use cli_support::stakes::{AtStake, Stakes};
 use common::config::mirror::own_retention::TOPICS as OWN_RETENTION;
 use common::config::mirror::{TopicPropertiesExclude, list_items, validate_mirror_config};
-pub use kagami_mirror::operation::following::EXCLUDE;
-use kagami_mirror::operation::following::{self, no_longer_excluded};
+use kagami_mirror::operation::following::{self, EXCLUDE, no_longer_excluded};
+use protocol::mirror::PreviewMirrorOperationRequest as Request;
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::operations::Kind;
 use serde_json::Value;
 
-use super::preview::Request;
 use super::resumption::Resumption;
-use super::synchronous::asks_source_to_wait;
-use super::wish::is_secret;
-use crate::admin::configs::{Stored, alter_mirror, configs_of};
-use crate::admin::history::Command;
-use crate::admin::operation::Operation;
-use crate::admin::text;
-use crate::failure::Failure;
 use crate::mirror::results::tell;
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
 
 #[derive(Args, Clone, Copy, Default)]
 pub struct ConfigConsent {
@@ -38,31 +34,16 @@ pub fn excluded(list: Option<String>) -> Result<TopicPropertiesExclude, Failure>
     following::excluded(list).map_err(Failure::refused)
 }
 
-/// Whether a change of this mirror config can delete records.
-pub fn protects_records(key: &str) -> bool {
-    [EXCLUDE, OWN_RETENTION].contains(&key)
-}
-
-/// The cluster counts again, and holds the change to the flag, and to the loss that a person has seen.
+/// `seen` is the loss that a person has seen.
 pub async fn alter(
     session: &mut Session,
     mirror: &str,
-    changes: &BTreeMap<String, Option<String>>,
+    changes: &Stored,
     consent: ConfigConsent,
     seen: Option<&NewlyCopied>,
 ) -> Result<(), Failure> {
-    let needs_check = changes.keys().any(|key| protects_records(key)) || asks_source_to_wait(changes);
-    // An operation cannot keep a secret during its check, and only an operation can end a copy's own retention.
-    let is_one_operation = needs_check && !has_secret(changes);
-    let (checked, plain): (Stored, Stored) =
-        changes.clone().into_iter().partition(|(key, _)| is_one_operation || key == OWN_RETENTION);
-    if !checked.is_empty() {
-        let mut operation = operation(mirror, &checked);
-        operation.request.consent.delete_older_records = consent.delete_older_records;
-        operation.shown = seen.and_then(|seen| seen.counted.limit());
-        operation.start(session).await?;
-    }
-    if is_one_operation { Ok(()) } else { alter_mirror(session, mirror, &plain, false).await }
+    let shown = seen.and_then(|seen| seen.counted.limit());
+    alteration::alter(session, mirror, changes, consent.delete_older_records, shown).await
 }
 
 /// Whether the controller accepts the values. Changes nothing.
@@ -97,19 +78,6 @@ pub async fn check_alter(session: &mut Session, mirror: &str, changes: &Stored) 
     let mut operation = operation(mirror, changes);
     operation.request.configs.retain(|config| !protects_records(config.name.as_str()));
     operation.validate(session).await
-}
-
-fn has_secret(changes: &Stored) -> bool {
-    changes.keys().any(|key| is_secret(key))
-}
-
-fn operation(mirror: &str, changes: &Stored) -> Operation {
-    let mut operation = Operation::new(Kind::Alter, mirror, Command::new("alter").note());
-    let configs = changes
-        .iter()
-        .map(|(key, value)| MirrorConfig { name: text(key), value: value.as_deref().map(text) });
-    operation.request.configs = configs.collect();
-    operation
 }
 
 /// What the copies delete under a new list.
@@ -202,9 +170,9 @@ impl NewlyCopied {
     }
 }
 
-impl AtStake for Option<NewlyCopied> {
+impl AtStake for NewlyCopied {
     fn stakes(&self) -> Stakes {
-        self.as_ref().map(|copied| copied.counted.stakes()).unwrap_or_default()
+        self.counted.stakes()
     }
 }
 

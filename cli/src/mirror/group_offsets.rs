@@ -1,12 +1,13 @@
 //! What `describe` and a failover say of the group offsets of one mirror.
 
+use cli_support::admin::printable;
+use common::words;
+use kagami_mirror::topics::partitions::not_negative;
+use kagami_report::status::verdict;
 use protocol::mirror::describe_mirrors::GroupOffsets;
 use serde_json::{Value, json};
 
 use super::change::plural;
-use crate::admin::gather::not_negative;
-use crate::admin::printable;
-use crate::{verdict, words};
 
 /// Groups and partitions that the text names. JSON has all that the broker has told.
 const MOST_NAMED: usize = 20;

@@ -1,16 +1,16 @@
 //! `kagami mirror history`: who has changed a mirror, when, and with what result, and the reports of failovers.
 
 use clap::Args;
+use cli_support::admin::history::{COLUMNS, read_with_reports};
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::NameArgument;
+use cli_support::output;
+use cli_support::target::AnyTarget;
 use common::metadata::commands::CommandResult;
 use kagami_mirror::status::failover_report::shown::reports_in;
 use kagami_report::json;
 
-use crate::admin::history::{COLUMNS, read_with_reports};
-use crate::failure::Failure;
-use crate::mirror::choice::NameArgument;
 use crate::mirror::failover::{screen, source_at};
-use crate::output;
-use crate::target::AnyTarget;
 
 /// Show who changed a mirror, when, and with what result. The cluster keeps the newest 1,000 commands.
 #[derive(Args)]

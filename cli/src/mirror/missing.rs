@@ -1,8 +1,8 @@
 //! What a failover leaves behind at the source: the last known lag of each partition, and how old that knowledge
 //! is. What the source took after its last answer is known to nobody here, and is never shown as 0.
 
-use crate::admin::gather::DescribedPartition;
-use crate::words;
+use common::words;
+use kagami_mirror::topics::partitions::DescribedPartition;
 
 /// Younger than this, an answer tells of now.
 pub const FRESH_MS: i64 = 2_000;

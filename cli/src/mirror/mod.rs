@@ -5,26 +5,22 @@
 //! the roles without loss. Each of these is a *change of sides*, which the cluster stores and finishes as an
 //! *operation*. A *cut* truncates a log, a *release* makes a partition writable, and a *fence* makes a source refuse
 //! writes. A *round* is one pass of copying group offsets or ACLs. *Patterns* choose the topics to copy. A *consent* is
-//! a flag or an answer that accepts a loss of records. The *metadata level* is like Kafka's `metadata.version`.
+//! a flag or an answer that accepts a loss of records.
 
 mod acls;
 mod add;
 pub mod apply;
 mod change;
-pub mod check;
-pub mod choice;
 pub mod clients;
 pub mod create;
 pub mod cuts;
 mod describe;
-mod direct_requests;
 mod drill;
 pub mod exclusion;
 pub mod failover;
 mod group_offsets;
 mod history;
 pub mod history_order;
-mod legacy_preview;
 mod level2;
 pub mod missing;
 mod older;
@@ -39,23 +35,16 @@ mod results;
 mod resumption;
 mod reverse;
 mod round_trip;
-pub mod selection;
 mod several;
-mod start;
 mod swapped;
 pub mod switchover;
 mod synchronous;
 mod unsync;
 mod wait;
-pub mod wish;
 
 use clap::Subcommand;
-
-use crate::failure::Failure;
-use crate::target::AnyTarget;
-
-pub use add::source_topics;
-pub use selection::Selection;
+use cli_support::failure::Failure;
+use cli_support::target::AnyTarget;
 
 #[derive(Subcommand)]
 pub enum MirrorCommand {

@@ -5,16 +5,16 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::stakes::{AtStake, Stakes};
+use common::words;
 use kagami_mirror::operation::loss::{LossKind, LossKinds, Losses};
+use kagami_mirror::topics::partitions::not_negative;
 use protocol::mirror::cut_detail::SavedOlder;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use serde_json::{Value, json};
 
 use super::cuts::Cut;
-use crate::admin::gather::not_negative;
-use crate::failure::Failure;
-use crate::stakes::{AtStake, Stakes};
-use crate::words;
 
 #[derive(Args, Clone, Copy, Default)]
 pub struct OlderConsent {

@@ -3,6 +3,18 @@
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::admin::control::{is_paused, request, send};
+use cli_support::admin::gather::look_at_visible;
+use cli_support::admin::history::{Command, newest_number};
+use cli_support::admin::operation::Operation;
+use cli_support::admin::wait::{OnProgress, Standing, Wanted, watch};
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::MirrorChoice;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::target::AnyTarget;
+use cli_support::terminal::{Consent, Progress};
+use common::words;
 use kagami_mirror::topics::pause::{has_copy, protects_nothing, require_copying};
 use protocol::mirror::ControlMirrorRequest;
 use protocol::mirror::cut_detail::NO_CUTS;
@@ -10,19 +22,8 @@ use protocol::mirror::mirror_commands::action;
 use protocol::mirror::operations::Kind;
 use serde_json::json;
 
-use super::choice::MirrorChoice;
 use super::resumption::Resumption;
-use crate::admin::control::{is_paused, request, send};
-use crate::admin::gather::look_at_visible;
-use crate::admin::history::{Command, newest_number};
-use crate::admin::operation::Operation;
-use crate::admin::wait::{OnProgress, Standing, Wanted, watch};
-use crate::failure::Failure;
 use crate::mirror::results::tell;
-use crate::session::Session;
-use crate::target::AnyTarget;
-use crate::terminal::{Consent, Progress};
-use crate::{output, words};
 
 /// Stop copying for a while. No record is deleted, and the topics stay read-only.
 #[derive(Args)]
@@ -87,8 +88,8 @@ async fn check_copies(session: &mut Session, mirror: &str) -> Result<bool, Failu
     Ok(true)
 }
 
-/// A pause without an end may protect records. Below metadata level 3, the end of its time makes no check.
-/// So a pause with an end makes the check of a resume, and has the same condition against a later pause.
+/// A pause without an end may protect records. So a pause with an end makes the check of a resume, and has the same
+/// condition against a later pause.
 /// Each pause has a condition against a later resume.
 async fn checked_pause(
     session: &mut Session,

@@ -1,17 +1,19 @@
 //! The preview of `mirror add`: which records of an existing topic are deleted when it becomes a copy, by partition.
 
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::site::Site;
+use common::words;
 use kagami_mirror::operation::dry_run::{Preview, counts};
+use kagami_mirror::topics::partitions::not_negative;
 use protocol::ErrorCode;
+use protocol::mirror::PreviewMirrorOperationRequest as Request;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use serde_json::{Value, json};
 
 use super::cuts::{lines, reopened_row};
 use super::older::{Older, OlderConsent};
-use super::preview::{self, Request};
-use crate::admin::gather::not_negative;
-use crate::failure::Failure;
-use crate::site::Site;
-use crate::{output, words};
+use super::preview;
 
 /// A partition, or a topic that has none here. `None` in a count: not known.
 #[derive(Default)]
@@ -185,11 +187,11 @@ fn print(rows: &[Row]) {
 
 #[cfg(test)]
 mod tests {
+    use cli_support::admin::text;
     use protocol::messages::TopicName;
     use protocol::mirror::plan_mirror::PlannedPartition;
 
     use super::*;
-    use crate::admin::text;
 
     fn planned(name: &str, counts: &[i64]) -> PlannedTopic {
         let partitions = (0..).zip(counts).map(|(partition_index, count)| PlannedPartition {

@@ -3,29 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::ids::TopicId;
+use cli_support::admin::metadata::metadata;
+use cli_support::admin::settling::Settling;
+use cli_support::admin::text;
+use cli_support::failure::Failure;
+use cli_support::findings::paragraph;
+use cli_support::session::Session;
 use common::process::concurrent::join_all;
 use kagami_mirror::operation::dry_run::{Preview, unstored};
-use kagami_mirror::operation::loss::{LossKind, Losses};
 use kagami_report::json;
 use kagami_report::preview::findings;
 use kagami_report::status::command::Access;
-pub use protocol::mirror::PreviewMirrorOperationRequest as Request;
+use protocol::ErrorCode;
+use protocol::mirror::PreviewMirrorOperationRequest as Request;
 use protocol::mirror::operations::{Kind, OperationTopic};
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 use protocol::mirror::preview::PreviewReason;
-use protocol::{ApiKey, ErrorCode};
 use serde_json::Value;
 use uuid::Uuid;
-
-use super::legacy_preview;
-use crate::admin::metadata::metadata;
-use crate::admin::settling::Settling;
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::findings::paragraph;
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
 
 /// Longer than a leader works on its plan.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -48,12 +43,7 @@ pub fn request_by_name<'a>(
 
 /// For a mirror that does not exist yet, this has only the partitions that the asked broker leads.
 pub async fn of_one_broker(session: &mut Session, request: &Request) -> Result<Preview, Failure> {
-    let response = match Box::pin(session.call(request.clone())).await {
-        Err(_) if session.lacks(ApiKey::PreviewMirrorOperation) => {
-            return Box::pin(legacy_preview::preview(session, request)).await;
-        }
-        answer => answer?,
-    };
+    let response = Box::pin(session.call(request.clone())).await?;
     let what = format!("mirror {}", request.mirror_name.as_str());
     Failure::check(&what, response.error_code, response.error_message.as_deref())?;
     Ok(Preview { summary: response.summary, plan: response.plan })
@@ -135,16 +125,8 @@ async fn ask_leader(
     address: &str,
     request: Request,
 ) -> Result<Vec<PlannedTopic>, Failure> {
-    let older = legacy_preview::plan_request(&request);
-    let (code, message, plan) = match Box::pin(session.call_at(address, request, PATIENCE)).await {
-        Ok(answer) => (answer.error_code, answer.error_message, answer.plan),
-        // In a rolling upgrade, this leader may be older than the first broker.
-        Err(_) => {
-            let answer = Box::pin(session.call_at(address, older, PATIENCE)).await?;
-            (answer.error_code, answer.error_message, answer.topics)
-        }
-    };
-    Failure::check(address, code, message.as_deref()).map(|()| plan)
+    let answer = Box::pin(session.call_at(address, request, PATIENCE)).await?;
+    Failure::check(address, answer.error_code, answer.error_message.as_deref()).map(|()| answer.plan)
 }
 
 /// The JSON field `plan`, as HTTP has it.
@@ -185,66 +167,4 @@ pub fn require_none<'a>(
 ) -> Result<(), Failure> {
     let Some(why) = obstacles(request, reasons, access) else { return Ok(()) };
     Err(Failure::refused(format!("the {} cannot begin. Nothing was changed.\n{why}", request.kind.noun())))
-}
-
-/// Of topics that become copies.
-impl AtStake for Preview {
-    fn stakes(&self) -> Stakes {
-        let mut stakes = Stakes::default();
-        stakes.planned = Losses::of_addition(&self.plan, LossKind::Local);
-        for topic in &self.plan {
-            let name = topic.name.as_str();
-            stakes.fact(format!("topic {name} now has the id {}", TopicId(topic.topic_id)));
-            // A leader of an older release tells no epoch. Then only the times show other records at the same offsets.
-            for one in topic.partitions.iter().filter(|one| one.records_to_delete != 0 && one.last_epoch < 0)
-            {
-                let timed = one.cut.as_ref().filter(|cut| cut.oldest_ms >= 0);
-                let times = timed.map(|cut| cut.oldest_ms..cut.newest_ms.saturating_add(1));
-                stakes.loss(format!("times of the writes to {name}-{}", one.partition_index), times);
-            }
-        }
-        stakes
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use protocol::mirror::cut_detail::CutDetail;
-    use protocol::mirror::plan_mirror::StricterConfig;
-
-    use super::*;
-
-    #[test]
-    fn each_kind_of_loss_is_compared_for_each_partition() {
-        let at = |ms| Some(CutDetail { oldest_ms: ms, newest_ms: ms, ..Default::default() });
-        let shown = PlannedPartition {
-            log_end_offset: 200,
-            records_to_delete: 100,
-            cut: at(7),
-            older_records: 5,
-            older_records_retained: 1,
-            ..Default::default()
-        };
-        let compact = StricterConfig {
-            name: "cleanup.policy".into(),
-            old_value: "delete".into(),
-            new_value: "compact".into(),
-        };
-        let of = |one| {
-            let plan = vec![PlannedTopic { partitions: vec![one], ..Default::default() }];
-            Preview { plan, ..Default::default() }.stakes()
-        };
-        for (now, is_covered) in [
-            (shown.clone(), true),
-            (PlannedPartition { older_records: 9, ..shown.clone() }, true),
-            (PlannedPartition { older_records_retained: 2, ..shown.clone() }, false),
-            (PlannedPartition { stricter_configs: vec![compact], ..shown.clone() }, false),
-            (PlannedPartition { partition_index: 1, records_to_delete: 90, ..shown.clone() }, false),
-            (PlannedPartition { log_end_offset: 201, ..shown.clone() }, false),
-            (PlannedPartition { cut: at(8), ..shown.clone() }, false),
-            (PlannedPartition { records_to_delete: -1, error_code: 6, ..shown.clone() }, false),
-        ] {
-            assert_eq!(of(now.clone()).require_within(&of(shown.clone())).is_ok(), is_covered, "{now:?}");
-        }
-    }
 }

@@ -2,9 +2,8 @@
 //!
 //! A verb tells each field as soon as it knows it, so a refusal has the fields that were known by then.
 
+use cli_support::output;
 use serde_json::{Map, Value, json};
-
-use crate::output;
 
 /// A field after `=>` names the schema of a part that several verbs share.
 macro_rules! results {

@@ -1,23 +1,23 @@
 //! Shows what a resume of a paused mirror deletes, and refuses without consent. The copy then follows the log start and
 //! the configs that the source has by now. No leader truncates its log, so no leader saves a record (ADR 36).
 
-use common::words::flag;
+use cli_support::admin::gather::look_at_visible;
+use cli_support::admin::settling::Settling;
+use cli_support::admin::text;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::stakes::{AtStake, Stakes};
+use common::words::{self, flag};
 use kagami_mirror::operation::dry_run::Preview;
+use protocol::mirror::PreviewMirrorOperationRequest as Request;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::Kind;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use serde_json::Value;
 
 use super::older::{Older, OlderConsent};
-use super::preview::{self, Request, SETTLES_WITHIN};
-use crate::admin::gather::look_at_visible;
-use crate::admin::settling::Settling;
-use crate::admin::text;
-use crate::failure::Failure;
+use super::preview::{self, SETTLES_WITHIN};
 use crate::mirror::results::tell;
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
-use crate::words;
 
 #[derive(Default)]
 pub struct Resumption {

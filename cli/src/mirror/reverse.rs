@@ -3,20 +3,19 @@
 
 use std::collections::BTreeMap;
 
+use cli_support::admin::configs::{alter_mirror, visible_configs};
+use cli_support::admin::gather::look_at;
+use cli_support::failure::Failure;
+use cli_support::mirror::alteration::mode_named;
+use cli_support::mirror::creation::{Purpose, create_mirror};
+use cli_support::session::Session;
 use common::config::mirror::topics::{EXCLUDE, INCLUDE};
 use common::config::mirror::{acls, synchronous, users};
+use common::words;
 use kagami_mirror::operation::following::EXCLUDE as EXCLUDED_CONFIGS;
 use kagami_mirror::operation::reverse_configs::{Heir, Keys, inheritable, modest};
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::synchronous::SyncMode;
-
-use super::create::{Purpose, create_mirror};
-use super::synchronous::mode_named;
-use crate::admin::configs::{alter_mirror, visible_configs};
-use crate::admin::gather::look_at;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::words;
 
 /// The configs with which a mirror chooses what to copy, and what its source waits for.
 #[derive(Default)]

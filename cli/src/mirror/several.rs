@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use cli_support::failure::Failure;
+use cli_support::output;
 use serde_json::{Value, json};
-
-use crate::failure::Failure;
-use crate::output;
 
 pub fn heading(mirror: &str) {
     println!("\nMirror {mirror}:");

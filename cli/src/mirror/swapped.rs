@@ -3,18 +3,19 @@
 
 use std::time::Duration;
 
+use cli_support::admin::gather::look_at;
+use cli_support::admin::metadata::cluster_id;
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::list_mirrors;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::site::{CLIENT_ID, Site};
+use common::words;
 use protocol::ApiKey;
 use protocol::mirror::cut_detail::NO_CUTS;
 use tokio::time::timeout;
 
-use super::choice::list_mirrors;
 use super::pair::SwitchoverArguments;
-use crate::admin::gather::look_at;
-use crate::admin::metadata::cluster_id;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::site::{CLIENT_ID, Site};
-use crate::{output, words};
 
 /// A lost site must not delay the refusal for long.
 const PATIENCE: Duration = Duration::from_secs(2);

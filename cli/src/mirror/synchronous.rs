@@ -1,36 +1,19 @@
 //! In a synchronous mirror the source waits for the copy before it acknowledges a write. This file tells the operator
 //! what a new `mirror.sync.mode` means for producers, and waits until the mirror is in sync.
 
-use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE, TOPICS};
+use cli_support::admin::gather::describe_sync;
+use cli_support::failure::Failure;
+use cli_support::mirror::alteration::mode_named;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::terminal::Progress;
 use kagami_report::json::Synchronous;
+use kagami_report::status::synchronous::{needs_person, sentences};
 use protocol::mirror::synchronous::{SyncMode, SyncState};
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::pair::pause_since;
-use crate::admin::configs::Stored;
-use crate::admin::gather::describe_sync;
-use crate::failure::Failure;
-use crate::output;
-use crate::session::Session;
-use crate::status::synchronous::{needs_person, sentences};
-use crate::terminal::Progress;
-
-/// `value` is that of `mirror.sync.mode`, or `None` for its default. The cluster refuses other words.
-pub fn mode_named(value: Option<&str>) -> SyncMode {
-    let is_named =
-        |mode: &SyncMode| value.is_some_and(|value| value.trim().eq_ignore_ascii_case(mode.name()));
-    SyncMode::ALL.iter().copied().find(is_named).unwrap_or_default()
-}
-
-/// Then a broker first asks whether the source can wait. The mode off must need neither broker nor source.
-pub fn asks_source_to_wait(changes: &Stored) -> bool {
-    let wants_witness = matches!(changes.get(AUTOMATIC_FAILOVER), Some(Some(value)) if value.trim() != "off");
-    match changes.get(MODE) {
-        Some(value) => mode_named(value.as_deref()) != SyncMode::Off,
-        None => wants_witness || changes.contains_key(TOPICS),
-    }
-}
 
 /// `automatic_failover` is the value that the same command gives to that key.
 pub fn tell_of_mode(session: &Session, value: Option<&str>, automatic_failover: Option<&String>) {

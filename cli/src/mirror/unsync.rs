@@ -5,29 +5,31 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::admin::gather::look_at_visible;
+use cli_support::admin::history::Command;
+use cli_support::admin::metadata::cluster_id;
+use cli_support::admin::text;
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::NameArgument;
+use cli_support::session::Session;
+use cli_support::site::{CLIENT_ID, Site};
+use cli_support::target::AnyTarget;
+use cli_support::{dry_run, interrupt, output};
 use common::metadata::synchronous::SyncMode;
 use common::metadata::witness::Held;
 use common::network::resolver::Deadline;
+use common::words;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use kagami_mirror::topics::partitions::DescribedPartition;
+use kagami_report::status::synchronous::{copy_name, held_topics, topic_names, unsync};
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::synchronous::{AlterSyncHoldRequest, DescribedHold, HoldAction};
 use serde_json::json;
 
-use super::choice::NameArgument;
-use crate::admin::gather::{DescribedPartition, look_at_visible};
-use crate::admin::history::Command;
-use crate::admin::metadata::cluster_id;
-use crate::admin::text;
-use crate::failure::Failure;
 use crate::mirror::cuts::lines;
-use crate::session::Session;
-use crate::site::{CLIENT_ID, Site};
-use crate::status::synchronous::{copy_name, held_topics, topic_names, unsync};
-use crate::target::AnyTarget;
-use crate::{dry_run, interrupt, output, words};
 
 /// The copy is usually lost, and production waits meanwhile.
 const COPY_PATIENCE: Duration = Duration::from_secs(2);

@@ -1,12 +1,11 @@
 //! `--wait`: shows the partitions that have not reached the wanted state, until none is left.
 
+use cli_support::admin::wait::{Standing, Wanted, watch};
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::terminal::Progress;
+use common::words;
 use protocol::mirror::cut_detail::NO_CUTS;
-
-use crate::admin::wait::{Standing, Wanted, watch};
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::terminal::Progress;
-use crate::words;
 
 pub async fn wait_until(
     session: &mut Session,

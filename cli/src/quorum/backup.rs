@@ -6,14 +6,14 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::target::AnyTarget;
 use common::metadata::lineage::History;
 use common::metadata::{MetadataImage, codec, snapshot};
+use common::words;
 use protocol::quorum::BackUpMetadataRequest;
 use serde_json::json;
-
-use crate::failure::Failure;
-use crate::target::AnyTarget;
-use crate::{output, words};
 
 /// No backup is so large.
 const MOST_BYTES: u64 = 128 << 20;
@@ -54,7 +54,7 @@ pub async fn run(BackupArgs { to, dry_run, target }: BackupArgs) -> Result<(), F
             "{file} {why}. Nothing was written. Name another file with --to, or move that file away"
         ))
     })?;
-    let renamed = |kind: &str| format!("{file}.{kind}-{}", crate::storage::random_uuid());
+    let renamed = |kind: &str| format!("{file}.{kind}-{}", cli_support::identities::random_uuid());
     let damaged_file = matches!(old, Old::Damaged(_)).then(|| renamed("damaged"));
     let other_history_file = matches!(old, Old::OtherHistory { .. }).then(|| renamed("other-history"));
     let kept_as = damaged_file.as_deref().or(other_history_file.as_deref());
@@ -136,7 +136,7 @@ fn examine(path: &Path, new: &MetadataImage) -> Result<Old, String> {
 
 /// Only the owner may read the file: without a master key it holds the keys of SCRAM users in clear.
 fn replace(directory: &Path, path: &Path, bytes: &[u8], keep_as: Option<&str>) -> io::Result<()> {
-    let temporary = directory.join(format!(".{}.partial", crate::storage::random_uuid()));
+    let temporary = directory.join(format!(".{}.partial", cli_support::identities::random_uuid()));
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
     let written = file
         .write_all(bytes)

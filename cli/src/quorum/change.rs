@@ -2,7 +2,14 @@
 
 use std::time::Duration;
 
+use cli_support::admin::quorum;
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::target::AnyTarget;
+use cli_support::terminal::Consent;
 use common::ids::DirectoryId;
+use common::words;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_quorum_response::ReplicaState;
 use protocol::messages::{AddRaftVoterRequest, BrokerId, RemoveRaftVoterRequest, UnregisterBrokerRequest};
@@ -13,14 +20,9 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use super::Controller;
 use super::preview::{self, Change};
 use super::shrink::Replicas;
-use super::{Controller, describe};
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::target::AnyTarget;
-use crate::terminal::Consent;
-use crate::{output, words};
 
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 /// Of one request to add a voter; a broker that sends it on waits little longer. It is repeated.
@@ -74,7 +76,7 @@ pub async fn add(controller: Controller, target: AnyTarget, dry_run: bool) -> Re
 /// The directory of the observer with this node id, as soon as it has announced itself.
 async fn observer(session: &mut Session, node_id: i32) -> Result<Uuid, Failure> {
     loop {
-        let quorum = describe::ask(session).await?;
+        let quorum = quorum::ask(session).await?;
         let of_node = |replica: &&ReplicaState| replica.replica_id.0 == node_id;
         if let Some(found) = only_directory(&quorum.observers, node_id)? {
             return Ok(found);
@@ -121,7 +123,7 @@ pub async fn remove(controller: Controller, target: AnyTarget, dry_run: bool) ->
     let directory_id = match controller.directory_id()? {
         Some(id) => id,
         None => {
-            let quorum = describe::ask(&mut session).await?;
+            let quorum = quorum::ask(&mut session).await?;
             let voter = quorum.current_voters.iter().find(|voter| voter.replica_id.0 == controller.node_id);
             let found = match voter {
                 Some(voter) => Some(voter.replica_directory_id),

@@ -11,10 +11,9 @@ mod shrink;
 pub mod upgrade;
 
 use clap::{Args, Subcommand};
-
-use crate::failure::Failure;
-use crate::target::AnyTarget;
-use crate::terminal::Consent;
+use cli_support::failure::Failure;
+use cli_support::target::AnyTarget;
+use cli_support::terminal::Consent;
 
 #[derive(Subcommand)]
 pub enum QuorumCommand {
@@ -37,7 +36,7 @@ pub enum QuorumCommand {
         controller: Controller,
         #[command(flatten)]
         target: AnyTarget,
-        #[arg(long, help = crate::dry_run::HELP)]
+        #[arg(long, help = cli_support::dry_run::HELP)]
         dry_run: bool,
     },
     /// Take a voter out of the quorum, or an observer that has stopped.
@@ -50,7 +49,7 @@ pub enum QuorumCommand {
         controller: Controller,
         #[command(flatten)]
         target: AnyTarget,
-        #[arg(long, help = crate::dry_run::HELP)]
+        #[arg(long, help = cli_support::dry_run::HELP)]
         dry_run: bool,
     },
     /// Hand the leadership to a voter.
@@ -64,7 +63,7 @@ pub enum QuorumCommand {
         node_id: i32,
         #[command(flatten)]
         target: AnyTarget,
-        #[arg(long, help = crate::dry_run::HELP)]
+        #[arg(long, help = cli_support::dry_run::HELP)]
         dry_run: bool,
     },
     #[cfg(feature = "embedded")]

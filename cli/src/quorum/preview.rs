@@ -1,15 +1,15 @@
 //! The dry runs of changes to the quorum. They judge by what the active controller describes.
 
+use cli_support::admin::quorum;
+use cli_support::dry_run;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use common::words;
 use kagami_report::quorum::{is_heard, obstacle_to_leading};
 use protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use protocol::quorum::{CONTROLLER_TAG, RUNNING_OBSERVER};
 use serde_json::json;
 use uuid::Uuid;
-
-use super::describe;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::{dry_run, words};
 
 #[derive(Clone, Copy)]
 pub enum Change {
@@ -20,7 +20,7 @@ pub enum Change {
 
 pub async fn voters(session: &mut Session, node_id: i32, change: Change) -> Result<(), Failure> {
     dry_run::require_alter(session, false).await?;
-    let outcome = judge(&describe::ask(session).await?, node_id, change);
+    let outcome = judge(&quorum::ask(session).await?, node_id, change);
     tell(format!("controller {node_id} {}", outcome.as_ref().unwrap_or_else(|why| why)), outcome.is_ok())
 }
 

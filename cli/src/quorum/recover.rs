@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::output;
 use common::ids::{BrokerId, DirectoryId};
 use common::process::node_files::NodeFiles;
 use controller::recovery::{Newest, Plan, Position, Remains, StoppedController, StoppedVoter, VoterId};
 use serde_json::json;
 
-use crate::failure::Failure;
-use crate::output;
 use crate::storage::restore::{id_and_file, read_brokers};
 
 const WITHOUT_SNAPSHOTS: &str = "\

@@ -1,10 +1,10 @@
 //! The part of `kagami quorum describe` that counts the secrets in the metadata by the master key that encrypts
 //! (*seals*) them. It shows how far a key rotation has come, and which nodes lack a key.
 
+use cli_support::output;
 use protocol::quorum::SealedValues;
 
 use crate::master_key::role;
-use crate::output;
 
 pub fn print(sealed: &SealedValues) {
     let list = |nodes: &[i32]| nodes.iter().map(i32::to_string).collect::<Vec<String>>().join(",");

@@ -1,19 +1,20 @@
 //! What would be lost with a node: `kagami quorum check-shrink`, and the look before a broker is unregistered.
 
 use clap::Args;
+use cli_support::admin::quorum;
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::stakes::{AtStake, Stakes};
+use cli_support::target::ServerTarget;
 use common::config::HostPort;
+use common::words;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::describe;
 use crate::brokers::preview::without_leader;
 use crate::brokers::set_aside::SetAside;
 use crate::brokers::survey::{self, Survey};
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
-use crate::target::ServerTarget;
-use crate::{output, words};
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -34,7 +35,7 @@ pub struct ShrinkArgs {
 pub async fn check(arguments: ShrinkArgs) -> Result<(), Failure> {
     let mut session = arguments.target.session()?;
     let survey = Survey::take(&mut session).await?;
-    let quorum = describe::ask(&mut session).await?;
+    let quorum = quorum::ask(&mut session).await?;
     let flags = session.site().flags();
     let leaving = Vec::from_iter(
         survey.brokers.iter().map(|one| one.id).filter(|id| !arguments.keep_brokers.contains(id)),

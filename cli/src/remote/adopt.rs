@@ -2,21 +2,21 @@
 //! controllers are recovered or restored, and the old folder's unused objects would otherwise stay.
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::stakes::{AtStake, Stakes};
+use cli_support::target::ServerTarget;
+use cli_support::terminal::Consent;
+use cli_support::{dry_run, output};
 use common::adoption::loss_sentences;
 use common::ids::OwnerId;
 use common::restore::adoption_value;
+use common::words::{bytes, count, duration_ms};
 use protocol::ErrorCode;
 use protocol::restore::{AdoptOwnerRequest, AdoptOwnerResponse};
 use serde_json::json;
 
 use super::{advised, points_command, timeout_ms};
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
-use crate::target::ServerTarget;
-use crate::terminal::Consent;
-use crate::words::{bytes, count, duration_ms};
-use crate::{dry_run, output};
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -37,10 +37,12 @@ pub struct Arguments {
     consent: Consent,
 }
 
-impl AtStake for AdoptOwnerResponse {
+struct Previewed(AdoptOwnerResponse);
+
+impl AtStake for Previewed {
     fn stakes(&self) -> Stakes {
         let mut stakes = Stakes::default();
-        for records in self.loss.iter().flat_map(|loss| loss_sentences(loss)) {
+        for records in self.0.loss.iter().flat_map(|loss| loss_sentences(loss)) {
             stakes.fact(format!("the sweep would also delete {records}"));
         }
         stakes
@@ -67,8 +69,9 @@ pub async fn run(Arguments { target, owner, accept_loss, consent }: Arguments) -
         return dry_run::done(&line, json!({}));
     }
     let again = request.clone();
-    let look_again = async move |session: &mut Session, _: AdoptOwnerResponse| ask(session, again).await;
-    let preview = consent.ask(&mut session, ("the owner's id", &owner), preview, look_again).await?;
+    let look_again = async move |session: &mut Session, _| ask(session, again).await.map(Previewed);
+    let Previewed(preview) =
+        consent.ask(&mut session, ("the owner's id", &owner), Previewed(preview), look_again).await?;
     session.renew();
     let request = AdoptOwnerRequest { validate_only: false, ..request };
     let told = ask(&mut session, request).await.map_err(session.open_end())?;

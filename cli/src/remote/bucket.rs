@@ -4,10 +4,9 @@ use std::path::PathBuf;
 
 use broker_tier::points::folders::describe_bucket;
 use broker_tier::store::Store;
+use cli_support::failure::Failure;
+use cli_support::store_name::{store_in, window_in};
 use protocol::restore::DescribeRestorePointsResponse;
-
-use crate::failure::Failure;
-use crate::storage::rebuild::{store_in, window_in};
 
 fn refused(error: impl ToString) -> Failure {
     Failure::refused(error.to_string())

@@ -10,11 +10,11 @@ pub mod restore_groups;
 pub mod restore_topic;
 
 use clap::Subcommand;
+use cli_support::failure::{self, Failure};
+use cli_support::output;
+use cli_support::session::Session;
+use common::words;
 use protocol::restore::Span;
-
-use crate::failure::{self, Failure};
-use crate::session::Session;
-use crate::{output, words};
 
 #[derive(Subcommand)]
 pub enum RemoteCommand {

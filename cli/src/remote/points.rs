@@ -2,19 +2,19 @@
 //! comes last, where it stays on the screen below hundreds of points.
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::target::ServerTarget;
 use common::ids::OwnerId;
 use common::restore::points_value;
+use common::words::{count, duration_ms, flag, number};
 use protocol::restore::{
     DescribeRestorePointsRequest, DescribeRestorePointsResponse, DescribedMoment, DescribedPoint,
     TopicInPoint,
 };
 
 use super::{partitions, restore_command, silent, time, timeout_ms};
-use crate::failure::Failure;
-use crate::output;
-use crate::session::Session;
-use crate::target::ServerTarget;
-use crate::words::{count, duration_ms, flag, number};
 
 /// A row shows the offsets of each partition only for so many.
 const PARTITIONS_IN_A_ROW: usize = 4;

@@ -1,20 +1,20 @@
 //! `kagami group restore`: replaces the committed offsets of consumer groups with those of a restore point.
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::point_time::PointTime;
+use cli_support::session::Session;
+use cli_support::stakes::{AtStake, Stakes};
+use cli_support::target::ServerTarget;
+use cli_support::terminal::Consent;
+use cli_support::{dry_run, output};
 use common::restore::{groups_value, has_members};
+use common::words::{count, flag, number, quoted, some_of};
 use protocol::ErrorCode;
 use protocol::restore::{RestoreGroupsRequest, RestoreGroupsResponse, RestoredGroup};
 use serde_json::json;
 
 use super::{advised, points_command, restore_command, silent, time, timeout_ms};
-use crate::failure::Failure;
-use crate::point_time::PointTime;
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
-use crate::target::ServerTarget;
-use crate::terminal::Consent;
-use crate::words::{count, flag, number, quoted, some_of};
-use crate::{dry_run, output};
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -39,10 +39,12 @@ pub struct Arguments {
     consent: Consent,
 }
 
-impl AtStake for RestoreGroupsResponse {
+struct Previewed(RestoreGroupsResponse);
+
+impl AtStake for Previewed {
     fn stakes(&self) -> Stakes {
         let mut stakes = Stakes::default();
-        for group in self.groups.iter().filter(|group| group.error_code == 0) {
+        for group in self.0.groups.iter().filter(|group| group.error_code == 0) {
             stakes.fact(format!("the offsets of {} would be replaced too", quoted(&group.id)));
         }
         stakes
@@ -65,8 +67,10 @@ pub async fn run(
                 format!("The offsets of {} would be replaced.", count(preview.restored_groups, "group"));
             return dry_run::done(&line, json!({}));
         }
-        let look_again = async |session: &mut Session, _| ask(session, &request).await;
-        consent.ask(&mut session, ("the point's id", &point.to_string()), preview, look_again).await?;
+        let look_again = async |session: &mut Session, _| ask(session, &request).await.map(Previewed);
+        consent
+            .ask(&mut session, ("the point's id", &point.to_string()), Previewed(preview), look_again)
+            .await?;
     }
     request.validate_only = false;
     let told = ask(&mut session, &request).await.map_err(session.open_end())?;

@@ -1,21 +1,21 @@
 //! `kagami topic restore`: creates a new topic with the records that a topic had at a restore point.
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::point_time::PointTime;
+use cli_support::session::Session;
+use cli_support::target::ServerTarget;
+use cli_support::terminal::Consent;
+use cli_support::{dry_run, output};
 use common::config::mirror::start::since_epoch_ms;
 use common::restore::{check_end_offsets, ends_with_older, shortens_partition, topic_value};
+use common::words::{bytes, count, flag, rfc3339, some_of, total, visible};
 use protocol::ErrorCode;
 use protocol::restore::{EndOffset, OlderRecords, RestoreTopicRequest, RestoreTopicResponse};
 use serde_json::json;
 use uuid::Uuid;
 
 use super::{advised, offsets, partitions, points_command, time, timeout_ms};
-use crate::failure::Failure;
-use crate::point_time::PointTime;
-use crate::session::Session;
-use crate::target::ServerTarget;
-use crate::terminal::Consent;
-use crate::words::{bytes, count, flag, rfc3339, some_of, total, visible};
-use crate::{dry_run, output};
 
 const MOST_ACLS_SHOWN: usize = 20;
 

@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use cli_support::failure::Failure;
 use common::config::Properties;
 use common::config::definition::split_list;
 use common::process::properties_file;
@@ -13,7 +14,6 @@ use common::text::require_decoded;
 use serde::Deserialize;
 
 use super::keys::read_truststore;
-use crate::failure::Failure;
 
 pub const MECHANISMS: &str = "sasl.enabled.mechanisms";
 pub const MAPPING_RULES: &str = "ssl.principal.mapping.rules";

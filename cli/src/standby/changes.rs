@@ -6,6 +6,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use cli_support::failure::Failure;
+use cli_support::files::write_private;
 use common::config::broker::BROKER_CONFIGS;
 use common::config::controller::CONTROLLER_CONFIGS;
 use common::config::mirror::MIRROR_CONFIGS;
@@ -13,9 +15,6 @@ use common::config::names_a_secret;
 use common::process::properties_file;
 use ring::digest::{SHA256, digest};
 use serde::Serialize;
-
-use super::folder::write_private;
-use crate::failure::Failure;
 
 pub const RECORD: &str = ".rendered";
 pub const REPLACED: &str = "replaced";

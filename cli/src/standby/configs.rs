@@ -1,5 +1,6 @@
 //! PURE: the keys of each node's properties file, and of the administrator's client file.
 
+use cli_support::toml_file::config_text;
 use common::config::security::reserved;
 use common::config::{HostPort, Properties, remote_store};
 use common::security::node_name::NodeName;
@@ -8,7 +9,6 @@ use super::authentication::Contents;
 use super::file::{Bucket, Purpose, Standby};
 use super::folder::ADMIN;
 use super::nodes::{self, MOST_BROKERS, Node, Role};
-use crate::toml_file::config_text;
 
 pub const SUPER_USERS: &str = "super.users";
 pub const VOTERS: &str = "controller.quorum.voters";
@@ -240,11 +240,4 @@ pub fn of_administrator(nodes: &[Node], ca: &str, password: &str) -> Properties 
             format!("{module} required username=\"{ADMIN}\" password=\"{password}\";").as_str(),
         ),
     ])
-}
-
-/// The text of a properties file. No value can add a line.
-pub fn text(heading: &str, keys: &Properties) -> String {
-    let escaped = |value: &str| value.replace('\\', r"\\").replace('\n', r"\n").replace('\r', r"\r");
-    let lines = keys.iter().map(|(key, value)| format!("{key}={}\n", escaped(value)));
-    format!("# {heading}\n{}", String::from_iter(lines))
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use common::config::HostPort;
+use cli_support::failure::Failure;
+use cli_support::toml_file;
 use common::config::mirror::{purpose, synchronous};
-use common::config::{remote_store, witness_store};
+use common::config::{HostPort, remote_store, witness_store};
 use serde::Deserialize;
 use toml::Value;
 
@@ -13,9 +14,7 @@ use super::authentication::Authentication;
 use super::listeners::Listeners;
 use super::mistakes;
 use super::nodes::Role;
-use crate::failure::Failure;
 use crate::mirror::apply::file::Entry;
-use crate::toml_file;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -1,5 +1,7 @@
 //! The values and the Secrets for the Helm chart. Both files are JSON, which is also YAML.
 
+use cli_support::failure::Failure;
+use cli_support::files::properties_text;
 use common::security::authority::Holder;
 use serde_json::{Value, json};
 
@@ -9,7 +11,6 @@ use super::configs;
 use super::file::{Kubernetes, Standby};
 use super::keys::{Keys, StoreAccess};
 use super::nodes::{HTTP_PORT, Node, Role};
-use crate::failure::Failure;
 
 pub const VALUES: &str = "helm/values.yaml";
 pub const SECRETS: &str = "helm/secrets.yaml";
@@ -69,7 +70,7 @@ fn secrets(
         let name = store.purpose.chart_secret;
         if let Some(credentials) = &store.credentials {
             let text =
-                configs::text(&format!("The credentials for the {}.", store.purpose.table), credentials);
+                properties_text(&format!("The credentials for the {}.", store.purpose.table), credentials);
             secrets.push((name.to_owned(), Value::from_iter([(format!("{name}.properties"), text)])));
         }
         secrets.extend(store.ca.as_ref().map(|ca| (format!("{name}-ca"), json!({ "ca.pem": ca }))));
@@ -92,7 +93,7 @@ fn add_authentication(
     }
     let other = configs::chosen(standby, Role::Broker);
     if let Some(sasl) = added.sasl_keys(contents, &other, &["client", "external"]) {
-        let text = configs::text("PLAIN and OAuth for the applications.", &sasl);
+        let text = properties_text("PLAIN and OAuth for the applications.", &sasl);
         values["auth"]["saslSecret"] = secret_name(standby, &keys.cluster_id, "sasl").into();
         // A broker reads these keys only at its start. The master key keeps readers from guessing the passwords.
         let version = checksum(&format!("{}{text}", keys.master_keys));

@@ -5,8 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
+use cli_support::admin::metadata::{address_of, all_topics};
+use cli_support::admin::text;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::site::{CLIENT_ID, Site};
+use cli_support::{command_config, target};
 use common::client::{Dialer, QUICK, Security};
-use common::config::client_file::PROTOCOL;
+use common::config::client_file::{BOOTSTRAP_SERVERS, PROTOCOL};
 use common::config::mirror::login::{Login, UNKNOWN_USER};
 use common::metadata::record::ConfigResourceType;
 use common::security::acl::{Acl, Filter, wire};
@@ -16,13 +22,7 @@ use protocol::messages::describe_configs_response::DescribeConfigsResourceResult
 use protocol::messages::{DescribeConfigsRequest, MetadataResponse};
 use protocol::{ApiKey, ErrorCode};
 
-use crate::admin::metadata::{address_of, all_topics};
-use crate::admin::text;
-use crate::command_config::{self, BOOTSTRAP_SERVERS};
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::site::{CLIENT_ID, Site};
-use crate::{target, user};
+use crate::user;
 
 pub const ANONYMOUS: &str = "ANONYMOUS";
 const PATIENCE: Duration = Duration::from_secs(15);

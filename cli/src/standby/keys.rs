@@ -3,12 +3,15 @@
 use std::net::IpAddr;
 use std::path::Path;
 
+use cli_support::command_config;
+use cli_support::failure::Failure;
+use cli_support::identities::new_authority;
 use common::config::{Properties, remote_store};
 use common::process::{properties_file, storage};
-use common::security::MasterKeys;
 use common::security::authority::{Authority, Holder};
-use common::security::sealing;
 use common::security::tls::{self, StoreError};
+use common::security::{MasterKeys, sealing};
+use common::words;
 use x509_parser::error::X509Error::SignatureVerificationError;
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::Pem;
@@ -17,8 +20,7 @@ use super::changes::{self, Files, RECORD};
 use super::file::{Bucket, Purpose, Standby};
 use super::folder::ADMIN;
 use super::nodes::Node;
-use crate::failure::Failure;
-use crate::{certificate, command_config, words};
+use crate::certificate;
 
 const WARNING_DAYS: i64 = 30;
 
@@ -146,9 +148,9 @@ pub fn is_trusted(keystore: &str, ca: &str) -> Option<bool> {
 
 fn first_keys() -> Result<Files, Failure> {
     let master_key = sealing::new_key().map_err(|error| Failure::refused(error.to_string()))?;
-    let authority = certificate::new_authority(certificate::CA_DAYS)?;
+    let authority = new_authority(certificate::CA_DAYS)?;
     let made = [
-        ("keys/cluster.id", crate::storage::random_uuid() + "\n"),
+        ("keys/cluster.id", cli_support::identities::random_uuid() + "\n"),
         ("keys/master.keys", format!("{}\n", *master_key)),
         ("keys/admin.password", format!("{}\n", uuid::Uuid::new_v4().simple())),
         ("keys/ca.key", authority.key()),

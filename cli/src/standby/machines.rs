@@ -1,6 +1,9 @@
 //! The folder of each node, and the scripts that install these folders on machines with the package.
 
+use cli_support::failure::Failure;
+use cli_support::files::properties_text;
 use common::config::Properties;
+use common::words::quoted;
 
 use super::authentication::Contents;
 use super::changes::Files;
@@ -8,8 +11,6 @@ use super::configs::{self, PACKAGE};
 use super::file::Standby;
 use super::keys::{Keys, StoreAccess};
 use super::nodes::{Node, Role, is_loopback};
-use crate::failure::Failure;
-use crate::words::quoted;
 
 pub fn files(
     standby: &Standby,
@@ -58,6 +59,6 @@ pub fn node_files(
     }
     let heading =
         format!("{name} of {cluster}. To change a key, put it into [{role}] of the standby's file.");
-    files.insert(format!("{name}/{role}.properties"), configs::text(&heading, &config));
+    files.insert(format!("{name}/{role}.properties"), properties_text(&heading, &config));
     Ok(files)
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use cli_support::site::TRIAL_SUFFIX;
+use cli_support::toml_file::{Mistake, config_text};
 use common::config::properties::split_argument;
 use common::config::security::acl::ANONYMOUS_ADMIN;
 use common::config::security::reserved;
@@ -15,9 +17,7 @@ use common::security::acl::ANONYMOUS;
 use super::authentication::Contents;
 use super::configs::{self, MIN_IN_SYNC, OF_MACHINE, PACKAGE, REPLICAS, SHARED, SUPER_USERS, VOTERS};
 use super::file::{Bucket, Grant, Kubernetes, Machines, PURPOSES, Standby};
-use super::folder::TRIAL_SUFFIX;
 use super::nodes::{self, MOST_BROKERS, Node, Role};
-use crate::toml_file::{Mistake, config_text};
 
 /// The place for keys that the standby's file refuses. No later `render` or install touches it.
 pub const SECOND_FILE: &str = "a second --config file of the node, or into the chart's configSecret";
@@ -203,7 +203,8 @@ fn check_source(standby: &Standby) -> Result<(), Mistake> {
         "give the path of the client file of Kafka's administrator",
     )?;
     if let Some(list) = &source.bootstrap {
-        crate::target::parse(list, "bootstrap", false).map_err(|why| Mistake::at(&["bootstrap"], why))?;
+        cli_support::target::parse(list, "bootstrap", false)
+            .map_err(|why| Mistake::at(&["bootstrap"], why))?;
     }
     // An ACL for User:* would give the mirror's permissions to everybody.
     let is_user = |user: &str| !["", "*"].contains(&user.trim()) && !user.contains(char::is_control);

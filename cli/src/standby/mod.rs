@@ -29,8 +29,7 @@ mod render;
 mod up;
 
 use clap::Subcommand;
-
-use crate::failure::Failure;
+use cli_support::failure::Failure;
 
 #[derive(Subcommand)]
 pub enum StandbyCommand {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use cli_support::failure::Failure;
 use common::process::daemon::SHUTDOWN_DEADLINE;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -14,7 +15,6 @@ use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::nodes::{Node, Role};
-use crate::failure::Failure;
 
 const START_DEADLINE: Duration = Duration::from_secs(300);
 const PROBE_DEADLINE: Duration = Duration::from_secs(2);

@@ -5,7 +5,11 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::files::properties_text;
+use cli_support::{output, site};
 use common::process::storage::{DirectoryLock, StorageError};
+use common::words::{self, quoted};
 use serde_json::json;
 
 use super::authentication::Contents;
@@ -16,9 +20,6 @@ use super::keys::{Keys, Renew, StoreAccess};
 use super::mistakes::SECOND_FILE;
 use super::nodes::{self, Node};
 use super::{configs, helm, machines};
-use crate::failure::Failure;
-use crate::words::{self, quoted};
-use crate::{output, site};
 
 pub const OVERWRITE_HELP: &str = "Also replace files that were edited by hand, and save their old texts";
 
@@ -32,7 +33,7 @@ pub struct RenderArguments {
     renew: bool,
     #[arg(long, help = OVERWRITE_HELP)]
     overwrite: bool,
-    #[arg(long, help = crate::dry_run::HELP)]
+    #[arg(long, help = cli_support::dry_run::HELP)]
     dry_run: bool,
 }
 
@@ -58,7 +59,7 @@ pub fn run(arguments: &RenderArguments) -> Result<(), Failure> {
     let count = plan.writes().count();
     let files = format!("{} for {}", words::count(count, "file"), folder.cluster);
     if arguments.dry_run {
-        return crate::dry_run::done(
+        return cli_support::dry_run::done(
             &format!("The command would write {files}."),
             json!({ "changed": count }),
         );
@@ -126,7 +127,7 @@ pub fn plan(
     overwrite: bool,
 ) -> Result<Plan, Failure> {
     let client = configs::of_administrator(nodes, &keys.ca, &keys.password);
-    let client = configs::text(&site::rendered_heading(&folder.cluster), &client);
+    let client = properties_text(&site::rendered_heading(&folder.cluster), &client);
     files.extend([
         (".gitignore".to_owned(), "# This folder holds private keys.\n*\n".to_owned()),
         ("ca.pem".to_owned(), keys.ca.clone()),

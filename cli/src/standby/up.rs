@@ -5,22 +5,23 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::first_users::FirstUsers;
+use cli_support::site::TRIAL_SUFFIX;
+use cli_support::{interrupt, output};
 use common::config::Properties;
 use common::process::{properties_file, storage};
+use common::words::{self, quoted};
 use serde_json::json;
 
 use super::changes::{self, Files, RECORD};
 use super::configs::{self, OF_MACHINE, Places, STOP_WAIT, VOTERS};
 use super::file::Standby;
-use super::folder::{Folder, TRIAL_SUFFIX};
+use super::folder::Folder;
 use super::keys::{Keys, Renew, StoreAccess};
 use super::nodes::{self, Node, Ports, Role};
 use super::processes::Processes;
 use super::{machines, render};
-use crate::failure::Failure;
-use crate::storage::first_users::FirstUsers;
-use crate::words::{self, quoted};
-use crate::{interrupt, output};
 
 const DEFAULT_PORT: u16 = 19100;
 /// The ports of 100 brokers fit above it.

@@ -1,15 +1,13 @@
 //! PURE: how a mirror stands, in the few lines above its findings. The screen and the console show the same lines.
 
+use common::words::{clock, count, duration_ms, number, some_of};
 use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::reason::evidence::{EvidenceKind, Observation};
 use kagami_mirror::status::answers::{Answer, Outcome};
 use kagami_report::status::mirror::{Condition, Group, Kind, MirrorStatus};
-use kagami_report::status::{Handshake, Status};
+use kagami_report::status::verdict::code;
+use kagami_report::status::{Handshake, Status, synchronous};
 use protocol::mirror::borrowed::{BorrowStage, Purpose};
-
-use super::synchronous;
-use crate::verdict::code;
-use crate::words::{clock, count, duration_ms, number, some_of};
 
 /// So many groups of partitions are shown with their reasons.
 const SHOWN_GROUPS: usize = 5;

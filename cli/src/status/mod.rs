@@ -1,10 +1,7 @@
 //! `kagami status`: quorum, brokers, disks and mirrors on one screen, with a *finding* for each problem and its fix.
-//! `observe` asks, `kagami_report::status` decides, and `headline` and `page` display.
+//! `admin::observe` asks, `kagami_report::status` decides, and `headline` and `page` display.
 
 pub mod headline;
-#[cfg(debug_assertions)]
-mod ignored_reasons;
-pub mod observe;
 mod page;
 #[cfg(test)]
 pub mod tests;
@@ -13,22 +10,20 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::admin::observe::Observer;
+use cli_support::failure::Failure;
+use cli_support::site::Site;
+use cli_support::target::AnyTarget;
+use cli_support::terminal::Progress;
+use cli_support::{interrupt, output};
 use common::client::QUICK;
+use common::words;
 use kagami_mirror::reason::evidence::{Observation, Question};
 use kagami_report::json::StatusPage;
 use kagami_report::status::Status;
 use kagami_report::status::mirror::Kind;
-pub use kagami_report::status::synchronous;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use tokio::time::{Instant, sleep};
-
-use crate::failure::Failure;
-use crate::site::Site;
-use crate::target::AnyTarget;
-use crate::terminal::Progress;
-use crate::{interrupt, output, words};
-use observe::Observer;
-pub use observe::names_of_clusters;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);

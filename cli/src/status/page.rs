@@ -1,12 +1,12 @@
 //! PURE: a status as text for people.
 
+use cli_support::findings;
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::Status;
 use kagami_report::status::mirror::{Condition, MirrorStatus};
 use kagami_report::status::production::Production;
 
 use super::headline;
-use crate::findings;
 
 /// A few lines for the cluster and for each mirror, and then a paragraph for each finding.
 pub fn text(status: &Status) -> String {

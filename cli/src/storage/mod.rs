@@ -1,7 +1,6 @@
 //! `kagami storage`: ids, formatting of log directories before the first start, and copies that become clusters of
 //! their own.
 
-pub mod first_users;
 #[cfg(feature = "embedded")]
 pub mod rebuild;
 #[cfg(feature = "embedded")]
@@ -10,15 +9,14 @@ pub mod restore;
 mod separate;
 
 use clap::Subcommand;
+use cli_support::failure::Failure;
+use cli_support::identities::random_uuid;
+use cli_support::{first_users, output};
 use common::config::Properties;
 use common::config::broker::node_id_and_log_dirs;
 use common::process::node_files::NodeFiles;
 use common::process::storage::{self, FormatError, Formatted};
 use serde_json::json;
-use uuid::Uuid;
-
-use crate::failure::Failure;
-use crate::output;
 
 #[derive(Subcommand)]
 pub enum StorageCommand {
@@ -48,7 +46,7 @@ pub enum StorageCommand {
         ignore_formatted: bool,
         #[command(flatten)]
         users: first_users::FirstUsers,
-        #[arg(long, help = crate::dry_run::HELP)]
+        #[arg(long, help = cli_support::dry_run::HELP)]
         dry_run: bool,
     },
     #[cfg(feature = "embedded")]
@@ -95,7 +93,7 @@ pub async fn run(command: StorageCommand) -> Result<(), Failure> {
             let mut lines = format(&config, &cluster_id, ignore_formatted)
                 .map_err(|error| Failure::refused(error.to_string()))?;
             lines.extend(stored);
-            let tell = if dry_run { crate::dry_run::done } else { output::done };
+            let tell = if dry_run { cli_support::dry_run::done } else { output::done };
             tell(&lines.join("\n"), json!({ "cluster_id": cluster_id, "steps": lines }))
         }
         #[cfg(feature = "embedded")]
@@ -126,14 +124,4 @@ fn would_format(
         .into_iter()
         .map(line)
         .collect())
-}
-
-/// A random id that never begins with `-`, which tools would take for a flag.
-pub fn random_uuid() -> String {
-    loop {
-        let id = common::ids::TopicId(Uuid::new_v4()).to_string();
-        if !id.starts_with('-') {
-            return id;
-        }
-    }
 }

@@ -6,15 +6,15 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::output;
 use common::config::Properties;
 use common::ids::BrokerId;
 use common::metadata::{MetadataImage, snapshot};
 use common::process::storage::random_uuid;
+use common::words;
 use controller::recovery::{Remains, begin_with};
 use serde_json::json;
-
-use crate::failure::Failure;
-use crate::{output, words};
 
 /// No broker accepts a larger snapshot.
 const MAX_SNAPSHOT_BYTES: u64 = 1 << 30;

@@ -1,10 +1,9 @@
 //! `kagami storage separate`: gives a clone of a cluster's disks its own cluster id, one stopped node at a time.
 
 use broker_metadata::separation::StoppedBroker;
+use cli_support::failure::Failure;
 use common::config::Properties;
 use controller::recovery::StoppedController;
-
-use crate::failure::Failure;
 
 const NOT_DONE: &str = "Nothing was written; repeat the command with --confirm.";
 

@@ -1,31 +1,25 @@
 //! `kagami topic alter`: sets and deletes configs of the topics that names or regular expressions choose.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use clap::Args;
+use cli_support::admin::metadata::topic_names_at;
+use cli_support::admin::text;
+use cli_support::admin::topic_configs::{Changes, TOPIC_RESOURCE, TOPICS_IN_A_REQUEST, alter};
+use cli_support::arguments::key_values;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::target::AnyTarget;
+use cli_support::{dry_run, output};
 use common::config::tiering::belongs_to_site;
 use common::config::topic::{MIRROR_THROTTLED_REPLICAS, deleting, topic_config_def};
 use common::mirror_state::{MIRROR_NAME_CONFIG, REMOVED_SUFFIX};
 use common::names::is_valid_topic_name;
 use common::topic_patterns::TopicPatterns;
+use common::words::{count, quoted, some_of};
+use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
-use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
-use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use serde_json::json;
-
-use super::configs::TOPICS_IN_A_REQUEST;
-use super::{TOPIC_RESOURCE, key_values};
-use crate::admin::configs::wire_changes;
-use crate::admin::metadata::topic_names_at;
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::target::AnyTarget;
-use crate::words::{count, quoted, some_of};
-use crate::{dry_run, output};
-
-/// `None` deletes the key.
-type Changes = BTreeMap<String, Option<String>>;
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -92,7 +86,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     }
     let first = first.clone();
     let others = named(&Vec::from_iter(others.iter().map(|(topic, _)| topic.as_str())));
-    Err(crate::failure::and(
+    Err(cli_support::failure::and(
         first,
         &format!("The change has also failed for {others}. -o json has each cause"),
     ))
@@ -156,36 +150,6 @@ async fn chosen(
         topics.extend(matched.into_iter().map(str::to_owned));
     }
     Ok(topics)
-}
-
-/// One outcome for each topic, in their order. The cluster makes all changes of a topic, or none.
-pub async fn alter(
-    session: &mut Session,
-    topics: &[String],
-    changes: &Changes,
-    dry_run: bool,
-) -> Result<Vec<Result<(), Failure>>, Failure> {
-    let resources = topics.iter().map(|topic| {
-        AlterConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(text(topic))
-            .with_configs(wire_changes(changes))
-    });
-    let request = IncrementalAlterConfigsRequest::default()
-        .with_resources(resources.collect())
-        .with_validate_only(dry_run);
-    let results = session.change("the topic configs", request).await?.response.responses;
-    let outcome = |topic: &String| {
-        let what = format!("topic {topic}");
-        let result = results.iter().find(|result| result.resource_name.as_str() == topic);
-        let result = result.ok_or_else(|| Failure::not_told(&what))?;
-        Failure::check(
-            &what,
-            result.error_code,
-            result.error_message.as_deref().map(|why| why.trim_end_matches('.')),
-        )
-    };
-    Ok(topics.iter().map(outcome).collect())
 }
 
 /// The change is made already, so a failure to ask only leaves the warning out.

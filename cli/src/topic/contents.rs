@@ -4,12 +4,18 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use cli_support::admin::text;
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::stakes::{AtStake, Stakes};
 use common::client::QUICK;
 use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE};
 use common::ids::TopicId;
 use common::process::concurrent::join_all;
 use common::security::acl::Operation;
 use common::security::acl::wire::allows;
+use common::words;
 use protocol::ErrorCode;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::metadata_request::MetadataRequestTopic;
@@ -22,11 +28,6 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::{describe_configs, mirror_name, topic_name};
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
-use crate::{output, words};
 
 pub const EARLIEST: i64 = -2;
 /// A leader refuses the question if its epoch has just changed.

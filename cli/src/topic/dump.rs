@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use broker_tier::format::{FOOTER_BYTES, Trailer, unpack};
 use broker_tier::paths::ObjectName;
 use clap::Args;
+use cli_backup::committed::{MOST_BATCH_BYTES, Row};
+use cli_backup::record_lines::Lines;
+use cli_support::failure::Failure;
+use cli_support::output;
+use common::words;
 use protocol::record_batch::{
     Batch, BatchError, BatchHeader, HEADER_BYTES, Records, check_crc, read_end_txn_marker,
 };
-
-use crate::committed::{MOST_BATCH_BYTES, Row};
-use crate::failure::Failure;
-use crate::record_lines::Lines;
-use crate::{output, words};
 
 #[derive(Args)]
 #[command(after_help = examples!(

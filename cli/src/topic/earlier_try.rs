@@ -4,6 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cli_support::admin::metadata::metadata;
+use cli_support::failure::Failure;
+use cli_support::identities::random_uuid;
+use cli_support::session::Session;
 use protocol::ErrorCode;
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::metadata_response::MetadataResponseTopic;
@@ -11,10 +15,6 @@ use protocol::messages::{CreateTopicsRequest, DescribeConfigsResponse};
 use tokio::time::{Instant, sleep};
 
 use super::{describe_configs, mirror_name, topic_name};
-use crate::admin::metadata::metadata;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::storage::random_uuid;
 
 /// A broker learns of a new topic after the controllers.
 const KNOWN_WITHIN: Duration = Duration::from_secs(3);

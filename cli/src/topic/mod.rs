@@ -10,6 +10,13 @@ mod new_retention;
 mod tier;
 
 use clap::Subcommand;
+use cli_support::admin::metadata::metadata;
+use cli_support::admin::topic_configs;
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::target::{AnyTarget, ServerTarget};
+use cli_support::terminal::Consent;
 use common::mirror_state::MIRROR_NAME_CONFIG;
 use kagami_report::json::TierFigures;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -22,15 +29,7 @@ use protocol::{ErrorCode, StrBytes};
 use serde_json::json;
 
 use self::contents::Contents;
-use crate::admin::metadata::metadata;
-use crate::failure::Failure;
-use crate::output;
 use crate::remote::restore_topic;
-use crate::session::Session;
-use crate::target::{AnyTarget, ServerTarget};
-use crate::terminal::Consent;
-
-pub const TOPIC_RESOURCE: i8 = 2;
 
 #[derive(Subcommand)]
 pub enum TopicCommand {
@@ -54,7 +53,7 @@ pub enum TopicCommand {
         /// A topic config; may be repeated.
         #[arg(long = "config", value_name = "KEY=VALUE")]
         configs: Vec<String>,
-        #[arg(long, help = crate::dry_run::HELP)]
+        #[arg(long, help = cli_support::dry_run::HELP)]
         dry_run: bool,
     },
     /// List the topics.
@@ -120,16 +119,6 @@ fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
 
-/// `KEY=VALUE` arguments.
-pub fn key_values(arguments: &[String]) -> Result<Vec<(String, String)>, Failure> {
-    let pair = |argument: &String| {
-        let (key, value) = common::config::properties::split_argument(argument)
-            .map_err(|error| Failure::usage(error.to_string()))?;
-        Ok((key.to_owned(), value.to_owned()))
-    };
-    arguments.iter().map(pair).collect()
-}
-
 async fn create(
     target: AnyTarget,
     topic: String,
@@ -166,9 +155,12 @@ async fn create(
     }
     Failure::check(&what, result.error_code, result.error_message.as_deref())?;
     if dry_run {
-        let partitions = crate::words::count(result.num_partitions, "partition");
+        let partitions = common::words::count(result.num_partitions, "partition");
         let value = json!({ "topic": topic, "partitions": result.num_partitions });
-        return crate::dry_run::done(&format!("Topic {topic} would be created, with {partitions}."), value);
+        return cli_support::dry_run::done(
+            &format!("Topic {topic} would be created, with {partitions}."),
+            value,
+        );
     }
     let id = common::ids::TopicId(result.topic_id).to_string();
     let value = json!({ "topic": topic, "topic_id": id, "partitions": result.num_partitions });
@@ -183,7 +175,7 @@ async fn delete(target: AnyTarget, topic: String, consent: Consent) -> Result<()
         shown.show(session.site().name());
         if consent.dry_run {
             let value = json!({ "topic": topic, "deleted": false });
-            return crate::dry_run::done(&format!("Topic {topic} would be deleted."), value);
+            return cli_support::dry_run::done(&format!("Topic {topic} would be deleted."), value);
         }
         let look_again = async |session: &mut Session, _| Contents::look(session, &topic, false).await;
         let id = consent.ask(&mut session, ("the topic's name", &topic), shown, look_again).await?.id;
@@ -239,7 +231,7 @@ async fn describe(target: ServerTarget, topic: Option<String>) -> Result<(), Fai
     topics.sort_by_key(|topic| topic.name.as_ref().map(|name| name.to_string()));
     let names: Vec<String> =
         topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())).collect();
-    let all_configs = configs::of_topics(&mut session, &names).await?;
+    let all_configs = topic_configs::of_topics(&mut session, &names).await?;
     let tiers = Box::pin(tier::of_topics(&mut session, &response.brokers, &topics, &all_configs)).await;
     let mut printed = Vec::new();
     for described in &topics {

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use cli_support::admin::topic_configs;
+use cli_support::output;
+use cli_support::session::Session;
 use common::config::topic::deleting;
 use common::process::clock::{Clock, SystemClock};
+use common::words::some_of;
 use kagami_mirror::status::past_retention::{PastRetention, Share};
 use serde_json::json;
 
 use super::configs;
 use super::contents::{EARLIEST, offsets_since};
-use crate::output;
-use crate::session::Session;
-use crate::words::some_of;
 
 const RETENTION_MS: &str = "retention.ms";
 const RETENTION_BYTES: &str = "retention.bytes";
@@ -51,7 +52,7 @@ pub async fn warn_of_size_limits(
         return;
     }
     let names = Vec::from_iter(topics.iter().map(ToString::to_string));
-    let told = configs::of_topics(session, &names).await.unwrap_or_default();
+    let told = topic_configs::of_topics(session, &names).await.unwrap_or_default();
     let limited = some_of(told.iter().filter_map(|(topic, configs)| {
         let configs = configs.as_ref().ok()?;
         let limit = configs.get(RETENTION_BYTES)?.as_deref()?.trim().parse::<u64>().ok()?;
@@ -73,7 +74,7 @@ async fn older_than(
     new_policy: Option<&str>,
 ) -> PastRetention {
     let names = Vec::from_iter(topics.iter().map(ToString::to_string));
-    let configs = configs::of_topics(session, &names).await.unwrap_or_default();
+    let configs = topic_configs::of_topics(session, &names).await.unwrap_or_default();
     let (oldest_ms, mut estimate) =
         (SystemClock::new().now_ms().saturating_sub(ms).max(0), PastRetention::default());
     for topic in topics {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use cli_support::admin::topic_configs::Told;
+use cli_support::session::Session;
 use common::client::QUICK;
 use common::config::HostPort;
 use common::config::tiering::REMOTE_STORAGE_ENABLE;
@@ -12,9 +14,6 @@ use protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResp
 use protocol::mirror::tier::TieredTopic;
 use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 use serde_json::{Value, json};
-
-use super::configs::Told;
-use crate::session::Session;
 
 /// `None`: not known.
 #[derive(Default)]

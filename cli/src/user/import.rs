@@ -5,10 +5,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::admin::configs::of_all_mirrors;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::stakes::{AtStake, Stakes};
+use cli_support::target::ServerTarget;
+use cli_support::terminal::Consent;
+use cli_support::{dry_run, output};
 use common::config::mirror::users::is_excluded;
 use common::process::concurrent::spawn_blocking;
 use common::process::kafka_metadata::{self, KafkaUsers};
 use common::security::sasl::ScramHash;
+use common::words;
 use protocol::ApiKey;
 use protocol::mirror::ImportScramCredentialsRequest;
 use protocol::mirror::credentials::{
@@ -17,13 +25,6 @@ use protocol::mirror::credentials::{
 use serde_json::{Value, json};
 
 use super::{Credential, credentials_of};
-use crate::admin::configs::of_all_mirrors;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
-use crate::target::ServerTarget;
-use crate::terminal::Consent;
-use crate::{dry_run, output, words};
 
 const READ_ATTEMPTS: usize = 4;
 const PAUSE_BETWEEN_READS: Duration = Duration::from_millis(150);
@@ -246,7 +247,7 @@ pub async fn send<'a>(
         let response = match session.change("the import", request).await {
             Ok(changed) => changed.response,
             Err(_) if session.lacks(ApiKey::ImportScramCredentials) => {
-                return Err(Failure::refused("only a cluster of Kagami 0.4.0 or later can import users"));
+                return Err(Failure::refused("only a Kagami cluster can import users"));
             }
             Err(failure) => return Err(failure),
         };

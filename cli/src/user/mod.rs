@@ -6,9 +6,14 @@ mod password;
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::target::ServerTarget;
+use cli_support::{dry_run, output};
 use common::metadata::scram::check_name;
 use common::security::sasl::scram::{DEFAULT_ITERATIONS, STORED_ITERATIONS};
 use common::security::sasl::{Credentials, Mechanism, ScramHash, Stretch, fresh_nonce};
+use common::words;
 use protocol::ErrorCode;
 use protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -19,10 +24,6 @@ use protocol::mirror::credentials::COPIED_BY_TAG;
 use serde_json::{Value, json};
 
 use self::password::PasswordSource;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::target::ServerTarget;
-use crate::{dry_run, output, words};
 
 #[derive(Subcommand)]
 pub enum UserCommand {

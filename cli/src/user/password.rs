@@ -5,13 +5,12 @@ use std::io::{self, BufRead, Read};
 use std::path::PathBuf;
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::{interrupt, terminal};
 use common::process::concurrent::spawn_blocking;
 use common::security::Secret;
 use common::text::{decode, require_decoded};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
-
-use crate::failure::Failure;
-use crate::{interrupt, terminal};
 
 const LONGEST_BYTES: usize = 4_000;
 /// Leaves room for UTF-16 with its mark and the end of a line, and shows that a text is too long.

@@ -7,6 +7,14 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::admin::gather::describe_all;
+use cli_support::admin::metadata::{metadata, source_topics};
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::MirrorChoice;
+use cli_support::mirror::selection::Selection;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::target::ServerTarget;
 use common::client::QUICK;
 use common::process::concurrent::join_all;
 use kagami_mirror::status::verification::{
@@ -16,15 +24,6 @@ use kagami_report::json::VerifiedRow;
 use protocol::messages::MetadataResponse;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout_at};
-
-use crate::admin::gather::describe_all;
-use crate::admin::metadata::metadata;
-use crate::failure::Failure;
-use crate::mirror::choice::MirrorChoice;
-use crate::mirror::{Selection, source_topics};
-use crate::output;
-use crate::session::Session;
-use crate::target::ServerTarget;
 
 /// After --timeout the command waits so long for the answers of the last round.
 const LAST_ANSWERS: Duration = Duration::from_secs(1);
@@ -66,7 +65,7 @@ pub async fn run(command: VerifyCommand) -> Result<(), Failure> {
     let mut comparison = Comparison::new(ids.into_iter());
     while !comparison.is_done() {
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            crate::terminal::clear_progress();
+            cli_support::terminal::clear_progress();
             return Err(Failure::timed_out(format!(
                 "{} after {} s. Give more time with --timeout (without it there is no end), or fewer topics with \
                  --topic",
@@ -83,7 +82,7 @@ pub async fn run(command: VerifyCommand) -> Result<(), Failure> {
         }
         show_progress(&comparison);
     }
-    crate::terminal::clear_progress();
+    cli_support::terminal::clear_progress();
     let mut results = comparison.into_results();
     // If nothing could be compared, the command fails anyway, and need not wait for the source again.
     if results.values().any(|compared| compared.failure.is_none()) {
@@ -168,7 +167,7 @@ fn by_leader(
 
 fn show_progress(comparison: &Comparison) {
     if std::io::stderr().is_terminal() {
-        crate::terminal::draw_progress(&comparison.progress());
+        cli_support::terminal::draw_progress(&comparison.progress());
     }
 }
 

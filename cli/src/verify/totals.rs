@@ -1,11 +1,10 @@
 //! Compares source and copy after a drill (a test failover and its undo), and sums the result up for its report.
 
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::terminal::Progress;
 use kagami_mirror::status::verification::{Comparison, Id};
 use tokio::time::Instant;
-
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::terminal::Progress;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use common::words::count;
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::topics::partitions::DescribedPartition;
 use maud::{Html, html};
 
 use super::{Tone, marked};
-use crate::admin::gather::DescribedPartition;
-use crate::words::count;
 
 /// A partition with the name of its cluster.
 pub type Row<'a> = (&'a str, &'a DescribedPartition);

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use common::words::{bytes, clock};
 use kagami_report::status::report::Node;
 use maud::{Html, html};
 
 use super::{Next, Page, Tone, answers, commands, list_of_findings, marked, or_not_known, table, text};
 use crate::console::seen::{Contact, Seen};
 use crate::status::headline;
-use crate::words::{bytes, clock};
 
 const HEADINGS: [&str; 7] = ["Node", "Role", "State", "Address", "Version", "Disks", "Certificate ends"];
 

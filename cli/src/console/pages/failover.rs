@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use common::words::{count, duration, number};
 use kagami_mirror::status::failover_report::shown::Keeping;
 use kagami_report::status::blocked::Blocked;
 use kagami_report::status::command::Access;
@@ -15,7 +16,6 @@ use super::{
 };
 use crate::mirror::failover::choices::Choices;
 use crate::mirror::failover::source_fence::Fence;
-use crate::words::{count, duration, number};
 
 const FROM_CONTROLLERS: &str = "No broker answers the console, so this preview comes from the controllers. They can \
     accept the failover. It finishes when each partition has a leader that reaches them.";

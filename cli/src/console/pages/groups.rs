@@ -1,5 +1,6 @@
 //! PURE: the groups of a mirror on both sides, and one group with its partitions and members.
 
+use common::words::{count, number, quoted};
 use kagami_mirror::status::group_survey::{Arrival, Side, Survey};
 use kagami_report::status::command::Access;
 use maud::{Html, html};
@@ -7,7 +8,6 @@ use maud::{Html, html};
 use super::{Next, Page, Paging, Tone, Wish, address, commands, marked, search, table, text, wrapping};
 use crate::console::surveys::Surveyed;
 use crate::group::show;
-use crate::words::{count, number, quoted};
 
 /// The page of one group shows so many partitions, and so many members.
 const MOST_ROWS: usize = 500;

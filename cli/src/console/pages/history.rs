@@ -1,10 +1,10 @@
 //! PURE: the commands that have changed mirrors, and the reports of failovers and drills.
 
+use cli_support::admin::history::{COLUMNS, Entry};
 use maud::{Html, html};
 use protocol::mirror::failover_report::FailoverReport;
 
 use super::{Answer, Page, address, facts, table, text, wrapping};
-use crate::admin::history::{COLUMNS, Entry};
 use crate::mirror::failover::screen::{self, Tense};
 
 pub fn page(answers: &[Answer<Entry>], now_ms: i64) -> Page {

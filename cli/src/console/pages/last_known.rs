@@ -1,6 +1,7 @@
 //! PURE: the last known facts of a mirror that no broker reports now. Nothing here may pass for the present, so the
 //! readiness check, the lag and a synchronous mirror's promise to lose nothing are left out.
 
+use common::words::{clock, duration_ms};
 use kagami_report::status::mirror::MirrorStatus;
 use maud::{Html, html};
 
@@ -8,7 +9,6 @@ use super::now::restore_outlook;
 use super::{Tone, address, facts, marked};
 use crate::console::seen::{Contact, Seen};
 use crate::status::headline;
-use crate::words::{clock, duration_ms};
 
 /// Whether the pages offer a failover: it could change something, and the mirror feeds no backup.
 pub fn offers_failover(mirror: &MirrorStatus) -> bool {

@@ -16,12 +16,11 @@ mod summary;
 
 use std::collections::BTreeSet;
 
+use common::words::clock;
 use kagami_report::status::command::{Access, Command};
 use kagami_report::status::finding::{Finding, SHOWN, Severity};
 use maud::{DOCTYPE, Html, html};
 use serde::Deserialize;
-
-use crate::words::clock;
 
 const TABS: [(&str, &str); 5] = [
     ("Now", "/"),

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use common::words::{clock, count, quoted};
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::command::{Access, Command};
 use kagami_report::status::mirror::{Condition, Kind, MirrorStatus};
@@ -20,7 +21,6 @@ use crate::console::chart::{self, LONG, SHORT, Span};
 use crate::console::seen::{Contact, Product, Seen, failed_over};
 use crate::mirror::failover::claim::Claim;
 use crate::status::headline;
-use crate::words::{clock, count, quoted};
 
 const SPANS: [(Span, &str, &str); 2] = [(SHORT, "15 minutes", ""), (LONG, "24 hours", "day")];
 const PAUSES: [(u16, &str); 3] = [(15, "for 15 minutes"), (120, "for 2 hours"), (0, "without end")];

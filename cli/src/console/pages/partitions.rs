@@ -1,13 +1,13 @@
 //! PURE: the table of the mirrored partitions and their states. The filter is part of the URL, so it can be shared.
 
+use common::words::{clock, count, duration_ms, number};
+use kagami_mirror::topics::partitions::{DescribedPartition, not_negative};
 use kagami_report::status::mirror::Kind;
 use kagami_report::vocabulary;
 use maud::{Html, html};
 
 use super::causes::Causes;
 use super::{Answer, Page, Paging, Tone, Wish, address, marked, or_not_known, search, table, text, wrapping};
-use crate::admin::gather::{DescribedPartition, not_negative};
-use crate::words::{clock, count, duration_ms, number};
 
 const STATES: [&str; 7] = ["MIRRORING", "PUSHING", "FAILED", "PREPARING", "STOPPING", "STOPPED", "UNKNOWN"];
 const HEADINGS: [&str; 9] =

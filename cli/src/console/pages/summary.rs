@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::words::{clock, count, duration_ms};
 use kagami_mirror::synchronous::witness::ACTOR;
 use kagami_report::status::Status;
 use kagami_report::status::mirror::{Condition, MirrorStatus};
@@ -13,7 +14,6 @@ use super::last_known::{not_known, offers_failover};
 use super::{Tone, Wish, address, card_address, marked, table, text, wrapping};
 use crate::console::seen::{Seen, Takeover};
 use crate::status::headline;
-use crate::words::{clock, count, duration_ms};
 
 pub fn shown(mirrors: &[(&Seen, &MirrorStatus)], wish: &Wish, may_act: bool) -> Html {
     let mut by_source: BTreeMap<(&str, &str), Vec<(&Seen, &MirrorStatus)>> = BTreeMap::new();

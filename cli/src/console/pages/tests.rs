@@ -1,11 +1,11 @@
 use std::sync::Arc;
 
+use kagami_mirror::topics::partitions::DescribedPartition;
 use kagami_report::status::Status;
 use kagami_report::status::production::Production;
 use protocol::mirror::mirror_commands::HistoryEntry;
 
 use super::*;
-use crate::admin::gather::DescribedPartition;
 use crate::console::seen::{Contact, Product, Seen, Takeover};
 use crate::status::tests::screens::backup_of_lost_source;
 use crate::status::tests::{disaster, failed_over, names};

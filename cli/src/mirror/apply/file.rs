@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use cli_support::failure::Failure;
+use cli_support::mirror::wish::{Wish, is_secret};
+use cli_support::site::Site;
+use cli_support::toml_file::{self, Mistake};
 use common::config::mirror::{ROUTE, validate_mirror_config, validate_mirror_configs};
 use common::topic_patterns::TopicPatterns;
 use serde::Deserialize;
 use toml::Value;
-
-use crate::failure::Failure;
-use crate::mirror::wish::{Wish, is_secret};
-use crate::site::Site;
-use crate::toml_file::{self, Mistake};
 
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table with the name of a mirror, such as [dr]")]

@@ -8,28 +8,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
+use cli_support::admin::configs::{Stored, configs_of};
+use cli_support::admin::gather::describe_all;
+use cli_support::failure::Failure;
+use cli_support::mirror::check::{Checks, check_source, reaches_source};
+use cli_support::mirror::choice::list_mirrors;
+use cli_support::mirror::creation::{Purpose, create_mirror};
+use cli_support::mirror::selection::Selection;
+use cli_support::mirror::wish::{Difference, Wish, in_force, is_connection_key, is_secret};
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::stakes::{AtStake, Stakes};
+use cli_support::target::ServerTarget;
+use cli_support::terminal::Consent;
+use common::config::client_file::BOOTSTRAP_SERVERS;
 use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE};
+use common::words;
 use serde_json::{Value, json};
 
 pub use self::retired::is_retired;
 use super::add::add_new_topics;
-use super::check::{Checks, check_source, reaches_source};
-use super::choice::list_mirrors;
-use super::create::{Purpose, create_mirror, stopped_patterns};
+use super::create::stopped_patterns;
 use super::exclusion::{self, ConfigConsent, NewlyCopied};
-use super::selection::Selection;
 use super::synchronous::tell_of_mode;
-use super::wish::{Difference, Wish, in_force, is_connection_key, is_secret};
-use crate::admin::configs::Stored;
-use crate::admin::configs::configs_of;
-use crate::admin::gather::describe_all;
-use crate::command_config::BOOTSTRAP_SERVERS;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
-use crate::target::ServerTarget;
-use crate::terminal::Consent;
-use crate::{output, words};
 
 const COLUMNS: [&str; 6] = ["mirror", "kind", "name", "in_cluster", "in_file", "action"];
 const LEFT_ALONE: &str = "left alone";
@@ -191,10 +192,12 @@ impl Plan {
     }
 }
 
-impl AtStake for Vec<Plan> {
+struct Plans(Vec<Plan>);
+
+impl AtStake for Plans {
     fn stakes(&self) -> Stakes {
         let mut stakes = Stakes::default();
-        for plan in self {
+        for plan in &self.0 {
             for Row { mirror, kind, name, action, .. } in plan.actions() {
                 stakes.fact(format!("the command would now {action} the {kind} {name} for mirror {mirror}"));
             }
@@ -388,8 +391,9 @@ async fn agree(
     let mirrors: Vec<String> = plans.iter().filter(loses).map(|plan| plan.wish.mirror.clone()).collect();
     for mirror in mirrors {
         let look_again =
-            async |session: &mut Session, shown: Vec<Plan>| plan_again(session, shown, force).await;
-        plans = consent.ask(session, ("the mirror's name", mirror.as_str()), plans, look_again).await?;
+            async |session: &mut Session, Plans(shown)| plan_again(session, shown, force).await.map(Plans);
+        plans =
+            consent.ask(session, ("the mirror's name", mirror.as_str()), Plans(plans), look_again).await?.0;
     }
     Ok(plans)
 }

@@ -1,11 +1,10 @@
 //! Finds out whether an operator has deleted a mirror after this cluster took over, so that `apply` does not create it
 //! again. Otherwise the old source would control the ACLs of production.
 
+use cli_support::failure::Failure;
+use cli_support::session::Session;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::roles::{DescribedRole, Role};
-
-use crate::failure::Failure;
-use crate::session::Session;
 
 pub async fn is_retired(session: &mut Session, mirror: &str) -> Result<bool, Failure> {
     let described = session.call(DescribeMirrorsRequest { summary_only: true, ..Default::default() }).await?;

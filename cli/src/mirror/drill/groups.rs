@@ -3,18 +3,18 @@
 
 use std::time::Duration;
 
+use cli_support::admin::gather::look_at;
+use cli_support::admin::history::milliseconds;
+use cli_support::admin::printable;
+use cli_support::session::Session;
+use common::words;
 use kagami_mirror::operation::switchover::checks::has_round_of_offsets;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::describe_mirrors::GroupOffsets;
 use tokio::time::{Instant, sleep};
 
 use super::report::Groups;
-use crate::admin::gather::look_at;
-use crate::admin::history::milliseconds;
-use crate::admin::printable;
 use crate::mirror::pair::copies_groups;
-use crate::session::Session;
-use crate::words;
 
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// A broker names so many groups, and the excluded groups last. A shorter list with a rest hides groups from this user.

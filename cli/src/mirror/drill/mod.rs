@@ -13,9 +13,25 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::admin::control::check_drill;
+use cli_support::admin::drill::describe_drill;
+use cli_support::admin::gather::{describe_all, settled_verdict};
+use cli_support::admin::history::{self, Command, Ended, milliseconds};
+use cli_support::admin::operation::Operation;
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::MirrorChoice;
+use cli_support::mirror::selection::Selection;
+use cli_support::session::Session;
+use cli_support::stakes::{AtStake, Stakes};
+use cli_support::target::ServerTarget;
+use cli_support::terminal::{self, Consent};
+use cli_support::{interrupt, output};
 use common::process::clock::{Clock, SystemClock};
+use common::words;
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::topics::partitions::DescribedPartition;
 use kagami_report::status::report::voters;
+use kagami_report::status::verdict::Verdict;
 use protocol::mirror::describe_drill::{ClientResult, DescribedDrill};
 use protocol::mirror::mirror_commands::Drill;
 use protocol::mirror::operations::Kind;
@@ -23,22 +39,10 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use self::report::Report;
-use super::choice::MirrorChoice;
 use super::pause::length;
-use super::{Selection, cuts, failover, rejoin};
-use crate::admin::control::check_drill;
-use crate::admin::drill::describe_drill;
-use crate::admin::gather::{DescribedPartition, describe_all, settled_verdict};
-use crate::admin::history::{self, Command, Ended, milliseconds};
-use crate::admin::operation::Operation;
-use crate::failure::Failure;
+use super::{cuts, failover, rejoin};
 use crate::mirror::results::{counted, tell};
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
-use crate::target::ServerTarget;
-use crate::terminal::{self, Consent};
-use crate::verdict::Verdict;
-use crate::{interrupt, output, verify, words};
+use crate::verify;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -167,9 +171,7 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
     }
     println!("At the end, the brokers save what your test has written in salvage files, and truncate it.");
     println!("Give the consumers of your test their own group ids.");
-    println!(
-        "From metadata level 5, the undo removes a new group that has no members and is not at the source."
-    );
+    println!("The undo removes a new group that has no members and is not at the source.");
     println!(
         "Nothing is copied during the drill. If the source is lost meanwhile, its newer records are lost too."
     );
@@ -240,7 +242,7 @@ async fn readiness(
     session.renew();
     let mut verdict = scoped(&settled_verdict(session, mirror, |verdict| !scoped(verdict).fails()).await?);
     // The controllers' reserve would let the drill pass on full disks. A drill needs no right to describe the quorum.
-    let quorum = session.call(crate::quorum::describe::request()).await.ok();
+    let quorum = session.call(cli_support::admin::quorum::request()).await.ok();
     for controller in quorum.and_then(|answer| voters(&answer).ok()).unwrap_or_default() {
         verdict.add(Some(controller.full_disks().map(|reason| reason.described()).collect()));
     }

@@ -4,19 +4,19 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cli_support::admin::history::milliseconds;
+use cli_support::failure::Failure;
+use common::words;
 use kagami_mirror::reason::{ReasonCode, is_note};
 use kagami_report::drill::{DrillDetails, client_text, names_text};
 use kagami_report::json::Answer;
 use kagami_report::refusals;
+use kagami_report::status::verdict::{Verdict, code, sentence};
 use protocol::mirror::describe_drill::{ClientResult, DescribedDrill};
 use serde_json::json;
 
-use crate::admin::history::milliseconds;
-use crate::failure::Failure;
 use crate::mirror::results::tell;
-use crate::verdict::{Verdict, code, sentence};
 use crate::verify::totals::Totals;
-use crate::words;
 
 #[derive(Debug, Default)]
 pub struct Report {

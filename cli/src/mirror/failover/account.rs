@@ -3,6 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use cli_support::admin::history::{self, Command};
+use cli_support::admin::metadata::brokers;
+use cli_support::admin::text;
+use cli_support::session::Session;
 use common::client::QUICK;
 use kagami_mirror::status::failover_report::claim::conclude;
 use kagami_mirror::status::failover_report::facts::{Facts, add_commits, doubtful_topics, horizons};
@@ -12,10 +16,6 @@ use protocol::mirror::describe_mirrors::TopicPartitions;
 use protocol::mirror::failover_report::{FailoverReport, TornPartition};
 
 use super::FailedOver;
-use crate::admin::history::{self, Command};
-use crate::admin::metadata::brokers;
-use crate::admin::text;
-use crate::session::Session;
 
 pub struct Account {
     pub report: FailoverReport,

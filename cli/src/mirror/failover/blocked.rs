@@ -1,5 +1,10 @@
 //! After a failover: asks which topics take no writes because of the old source, and tells the operator (ADR 169).
 
+use cli_support::admin::metadata::{address_of, brokers, listing};
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::site::Site;
+use cli_support::{findings, output};
 use common::client::QUICK;
 use common::process::clock::{Clock, SystemClock};
 use kagami_report::json::BlockedTopics;
@@ -10,11 +15,6 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{FailedOver, Preview};
-use crate::admin::metadata::{address_of, brokers, listing};
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::site::Site;
-use crate::{findings, output};
 
 impl FailedOver {
     /// Empty while a partition is not writable. Cannot fail, because the report of the failover must follow.

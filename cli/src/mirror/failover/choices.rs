@@ -1,14 +1,14 @@
 //! A failover of a whole mirror with the flags that the console offers.
 
+use cli_support::admin::history::Command;
+use cli_support::admin::wait::OnProgress;
+use cli_support::failure::Failure;
+use cli_support::mirror::selection::Selection;
+use cli_support::session::Session;
 use tokio::time::Instant;
 
 use super::source_fence::Fence;
-use super::{FailedOver, Preview, finish, request, submit};
-use crate::admin::history::Command;
-use crate::admin::wait::OnProgress;
-use crate::failure::Failure;
-use crate::mirror::selection::Selection;
-use crate::session::Session;
+use super::{FailedOver, Preview, finish, submit};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Choices {
@@ -18,7 +18,6 @@ pub struct Choices {
 }
 
 impl Choices {
-    /// As for the verb, a cluster that cannot fence yet still fails over. `FailedOver::fences_source` tells that.
     pub async fn fail_over(
         self,
         session: &mut Session,
@@ -27,9 +26,6 @@ impl Choices {
         progress: OnProgress<'_>,
     ) -> Result<FailedOver, Failure> {
         let began = Instant::now();
-        if self.fewer_replicas {
-            request::require_fewer_replicas_level(session).await?;
-        }
         let before = Preview::last(session, mirror, &Selection::all(), command).await?;
         let before = before.with_fewer_replicas(self.fewer_replicas).with_fence(self.fence);
         let mut before = Preview { two_writers: self.two_writers, ..before };

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use cli_support::admin::gather::look_at;
+use cli_support::session::Session;
 use kagami_mirror::status::failover_report::claim::{Moment, SyncFacts, conclude};
 use kagami_mirror::status::failover_report::known;
 use kagami_mirror::synchronous::status::SyncStatus;
@@ -16,8 +18,6 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::screen::{self, Rows, Tense};
-use crate::admin::gather::look_at;
-use crate::session::Session;
 
 /// The controller ends an operation soon after its last release.
 const END_PATIENCE_MS: i32 = 2_000;

@@ -1,12 +1,12 @@
 //! Fails with advice if topics that were failed over still refuse writes, because an unfinished switchover has blocked
 //! (*fenced*) them since then. A failover lifts no fence, so it must not report success.
 
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::session::Session;
+use common::words;
 use protocol::mirror::ListMirrorsRequest;
 use protocol::mirror::alter_fence::FenceStage;
-
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::{output, words};
 
 /// Only a permanent fence counts: each other fence lifts itself. `topics` is sorted.
 pub async fn require_none(session: &mut Session, topics: &[String]) -> Result<(), Failure> {

@@ -32,12 +32,24 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cli_support::admin::gather::{MirrorLook, look_with_verdict};
+use cli_support::admin::history::Command;
+use cli_support::admin::wait::{
+    OnProgress, Standing, Wanted, await_end_of_large_operation, topics_of, watch,
+};
+use cli_support::failure::Failure;
+use cli_support::mirror::selection::Selection;
+use cli_support::session::Session;
+use cli_support::site::Site;
+use cli_support::stakes::{AtStake, Stakes};
 use common::process::clock::{Clock, SystemClock};
 use common::process::fault;
+use common::words;
 use kagami_mirror::reason::{ReasonCode, sentences};
 use kagami_mirror::status::failover_report::claim::Moment;
 use kagami_mirror::status::failover_report::compose;
 use kagami_mirror::status::failover_report::facts::{Facts, PartitionFacts, copied_metadata};
+use kagami_mirror::topics::partitions::DescribedPartition;
 use kagami_report::json::PastRetention;
 use kagami_report::status::production::Production;
 use protocol::messages::BrokerId;
@@ -52,15 +64,6 @@ use self::source_fence::Fence;
 use super::cuts::Cuts;
 use super::group_offsets;
 use super::missing::{FRESH_MS, Missing};
-use super::selection::Selection;
-use crate::admin::gather::{DescribedPartition, MirrorLook, look_with_verdict};
-use crate::admin::history::Command;
-use crate::admin::wait::{OnProgress, Standing, Wanted, await_end_of_large_operation, topics_of, watch};
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::site::Site;
-use crate::stakes::{AtStake, Stakes};
-use crate::words;
 
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
@@ -442,7 +445,7 @@ async fn submit(
     command: &Command,
 ) -> Result<(), Failure> {
     fault::point("failover.request", mirror).await;
-    Box::pin(before.settle_fence(session, mirror, command)).await?;
+    Box::pin(before.settle_fence(session, mirror, command)).await;
     let is_ordered = request::remove(session, mirror, before, command).await?;
     before.fences_source = is_ordered || (before.fences_source && before.fence == Fence::Always);
     // With the consent, the acceptance does not show that the failover has won.

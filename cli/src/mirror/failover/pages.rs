@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cli_support::admin::printable;
 use common::mirror_state::MirrorState;
+use common::words::{self, count, some_of};
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::status::failover_report::shown::{Keeping, how_many, nothing_lost};
+use kagami_mirror::topics::partitions::DescribedPartition;
 use kagami_report::status::finding::Finding;
 use kagami_report::status::production::Production;
 use protocol::mirror::reason::DescribedReason;
@@ -14,11 +17,8 @@ use super::account::Account;
 use super::screen::{self, Rows, Tense, labelled};
 use super::source_fence::Fence;
 use super::{Heard, Preview};
-use crate::admin::gather::DescribedPartition;
-use crate::admin::printable;
 use crate::mirror::clients;
 use crate::mirror::cuts::lines;
-use crate::words::{self, count, some_of};
 
 pub const DRY_RUN: &str =
     "This was a dry run. Nothing was changed. To fail over, repeat the command without --dry-run.";

@@ -1,11 +1,11 @@
 //! Asks which site is production now, so that a repeated failover does not call clients to a site that no longer is.
 
+use cli_support::admin::gather::MirrorLook;
+use cli_support::session::Session;
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::production::Production;
 
-use crate::admin::gather::MirrorLook;
 use crate::mirror::clients::sites;
-use crate::session::Session;
 
 pub async fn ask(session: &mut Session, look: &MirrorLook) -> Production {
     let sites = Box::pin(sites(session)).await.unwrap_or_default();

@@ -1,26 +1,17 @@
-//! Sends the request that starts a failover or a drill, for the topics that do not take writes yet. It also checks that
-//! the cluster's metadata level supports the flags, because an older controller would ignore them.
+//! Sends the request that starts a failover or a drill, for the topics that do not take writes yet.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use protocol::mirror::cut_detail::NO_CUTS;
+use cli_support::admin::gather::MirrorLook;
+use cli_support::admin::history::Command;
+use cli_support::admin::operation::Operation;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
 use protocol::mirror::operations::Kind;
-use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::Preview;
 use super::source_fence::Fence;
-use crate::admin::gather::{MirrorLook, look_at};
-use crate::admin::history::Command;
-use crate::admin::operation::{Operation, has_level, stores_operations};
-use crate::failure::Failure;
-use crate::session::Session;
-
-/// How long a refusal may turn out to be of topics that are done: a controller knows of a release before
-/// the partition's leader does.
-const SETTLES_WITHIN: Duration = Duration::from_secs(3);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 pub(super) type Topics = BTreeMap<String, Uuid>;
 
@@ -42,28 +33,6 @@ fn to_ask(look: &MirrorLook, command: &Command) -> Topics {
 
 pub(super) fn all_topics(look: &MirrorLook) -> Topics {
     look.partitions.iter().map(|one| (one.topic.clone(), one.topic_id)).collect()
-}
-
-/// An older controller would not see the consent, and the failover would wait.
-pub async fn require_fewer_replicas_level(session: &mut Session) -> Result<(), Failure> {
-    if has_level(session, FEWER_REPLICAS_LEVEL).await? {
-        return Ok(());
-    }
-    Err(Failure::refused(format!(
-        "--accept-fewer-replicas needs metadata level {FEWER_REPLICAS_LEVEL}. Nothing was changed. Lower \
-         min.insync.replicas by hand instead, as this runbook shows: kagami runbook failover-waits"
-    )))
-}
-
-/// An older controller would ignore the option, and claim production.
-pub async fn require_detachment_level(session: &mut Session) -> Result<(), Failure> {
-    if has_level(session, DETACHMENT_LEVEL).await? {
-        return Ok(());
-    }
-    Err(Failure::refused(format!(
-        "--detach needs metadata level {DETACHMENT_LEVEL}. Nothing was changed. When all nodes run the new version, \
-         run `kagami quorum upgrade`"
-    )))
 }
 
 /// Gives the refusal that the failover of these topics would get.
@@ -97,10 +66,10 @@ pub async fn remove(
     let changes_fence =
         before.fence == Fence::Always || (before.fence == Fence::Withdraw && before.writable > 0);
     let takes_writable = fewer_replicas || changes_fence || before.detach;
-    let mut left = if takes_writable { all_topics(look) } else { to_ask(look, &command) };
+    let left = if takes_writable { all_topics(look) } else { to_ask(look, &command) };
     let stops_patterns = all && look.head.patterns_active;
     let kind = if command.begins_drill() { Kind::Drill } else { Kind::Failover };
-    while !left.is_empty() || stops_patterns {
+    if !left.is_empty() || stops_patterns {
         let mut operation =
             Operation::new(kind, mirror, command.note()).of_topics(left.iter().map(|(name, id)| (name, *id)));
         operation.request.options.no_settle = before.no_settle;
@@ -109,47 +78,20 @@ pub async fn remove(
         operation.request.consent.fewer_replicas = fewer_replicas;
         operation.request.consent.two_writers = before.two_writers;
         operation.is_all = all;
-        let started = match stores_operations(session).await? {
-            true => Box::pin(operation.start_stored(session)).await.map(|told| told.fences_source),
-            false => operation.send_as_older_request(session).await.map(|()| false),
-        };
-        match started {
-            // One topic that is stopped already refuses an older request. Another command, or this one's unanswered
-            // first try, may have stopped it: the rest is still to be done. A cluster with a witness gets no older request.
-            Err(Failure::Refused(why))
-                if !command.begins_drill() && !takes_writable && !before.claim.needs_witness =>
-            {
-                left = fewer(session, mirror, left, why).await?
-            }
-            result => return result,
-        }
+        return Box::pin(operation.start(session)).await.map(|told| told.fences_source);
     }
     // The controller has accepted no request, so the history may have no entry of this command.
     Box::pin(command.confirm_failover(session, mirror)).await;
     Ok(false)
 }
 
-/// What is left of a refused removal, once that is less than before; else the refusal stands.
-async fn fewer(session: &mut Session, mirror: &str, left: Topics, why: String) -> Result<Topics, Failure> {
-    let until = session.deadline().min(Instant::now() + SETTLES_WITHIN);
-    loop {
-        let mut now = not_done(&look_at(session, mirror, NO_CUTS).await?);
-        // What came meanwhile was not asked for.
-        now.retain(|topic, topic_id| left.get(topic) == Some(&*topic_id));
-        if now.len() < left.len() {
-            return Ok(now);
-        }
-        if Instant::now() >= until {
-            return Err(Failure::refused(why));
-        }
-        sleep(LOOK_AGAIN).await;
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use kagami_mirror::topics::partitions::DescribedPartition;
+
     use super::*;
-    use crate::admin::gather::DescribedPartition;
 
     #[test]
     fn a_topic_is_left_while_one_partition_is_not_writable() {

@@ -1,5 +1,7 @@
 //! PURE: the report of a failover in words. The preview, the result, the history and the console all use these rows.
 
+use cli_support::admin::printable;
+use common::words::{self, count, number, some_of};
 use kagami_mirror::status::failover_report::known;
 use kagami_mirror::status::failover_report::shown::{
     commits_in, how_many, nothing_lost, partly_and_wholly_absent, stopped_early, undated,
@@ -9,9 +11,7 @@ use protocol::mirror::commits::SettledTransactions;
 use protocol::mirror::failover_report::{AffectedPartition, Doubt, FailoverReport, Names, Unfinished};
 use protocol::mirror::synchronous::FailoverClaim;
 
-use crate::admin::printable;
 use crate::mirror::cuts::lines;
-use crate::words::{self, count, number, some_of};
 
 /// A label and its text. A row with an empty label goes on with the row above it.
 pub type Rows = Vec<(&'static str, String)>;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use cli_support::admin::gather::describe_all;
+use cli_support::mirror::choice::list_mirrors;
+use cli_support::session::Session;
+use common::words;
 use tokio::time::timeout;
 
 use super::source_fence::Fence;
-use crate::admin::gather::describe_all;
-use crate::mirror::choice::list_mirrors;
-use crate::session::Session;
-use crate::words;
 
 /// A script waits for the end of the failover, so advice must not take long.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -3,6 +3,12 @@
 
 use std::time::Duration;
 
+use cli_support::admin::gather::look_with_verdict;
+use cli_support::admin::history::Command;
+use cli_support::admin::operation::{Operation, Watched};
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::terminal::Consent;
 use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::{Kind, OperationOptions};
@@ -11,12 +17,6 @@ use uuid::Uuid;
 
 use super::Preview;
 use super::request::all_topics;
-use crate::admin::gather::look_with_verdict;
-use crate::admin::history::Command;
-use crate::admin::operation::{Operation, Watched, has_level};
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::terminal::Consent;
 
 /// A preview also works without a quorum.
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -92,30 +92,15 @@ impl Preview {
         self.fence_warnings = of_fence.map(|reason| reason.text.to_string()).collect();
     }
 
-    /// Just before the request. A source that is known to be unreachable is not asked again. A lower metadata level
-    /// must not stop the failover.
-    pub(super) async fn settle_fence(
-        &mut self,
-        session: &mut Session,
-        mirror: &str,
-        command: &Command,
-    ) -> Result<(), Failure> {
+    /// Just before the request. A source that is known to be unreachable is not asked again.
+    pub(super) async fn settle_fence(&mut self, session: &mut Session, mirror: &str, command: &Command) {
         // The request leaves out writable topics, unless they need the fence.
         if self.fence == Fence::UnlessLeadersAnswer && !self.fences_source && self.writable > 0 {
             self.foresee_fence(session, mirror, command).await;
         }
-        if !self.fences_source && self.fence != Fence::Always {
-            return Ok(());
+        if self.fences_source {
+            self.fence = Fence::Always;
         }
-        self.fence = Fence::Always;
-        if !has_level(session, FENCE_ORDERS_LEVEL).await? {
-            eprintln!(
-                "warning: the old source will NOT be fenced, because the fence needs metadata level \
-                 {FENCE_ORDERS_LEVEL}. The failover goes on. Keep the clients away from the old source"
-            );
-            (self.fence, self.fences_source) = (Fence::Nothing, false);
-        }
-        Ok(())
     }
 }
 

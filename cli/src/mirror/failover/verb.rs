@@ -1,7 +1,18 @@
 //! `kagami mirror failover`: its flags, and its stages for one mirror: preview, confirmation, start, wait and report.
 
 use clap::Args;
+use cli_support::admin::history::{self, Command, Entry};
+use cli_support::admin::wait::Standing;
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::MirrorChoice;
+use cli_support::mirror::selection::Selection;
+use cli_support::session::Session;
+use cli_support::stakes::{AtStake, Stakes};
+use cli_support::target::AnyTarget;
+use cli_support::terminal::{Consent, Progress};
+use cli_support::{interrupt, output};
 use common::metadata::commands::CommandResult;
+use common::words;
 use kagami_mirror::status::failover_report::shown::{self, Keeping};
 use kagami_report::json::{FailoverReport, TornCommit};
 use kagami_report::status::blocked::Blocked;
@@ -15,19 +26,8 @@ use super::{
     FailedOver, Preview, account, blocked, finish, preview_for, request, screen, siblings, submit,
     whole_source,
 };
-use crate::admin::history::{self, Command, Entry};
-use crate::admin::wait::Standing;
-use crate::failure::Failure;
-use crate::mirror::choice::MirrorChoice;
-use crate::mirror::clients;
 use crate::mirror::older::OlderConsent;
-use crate::mirror::rejoin;
-use crate::mirror::selection::Selection;
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
-use crate::target::AnyTarget;
-use crate::terminal::{Consent, Progress};
-use crate::{interrupt, output, words};
+use crate::mirror::{clients, rejoin};
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -102,7 +102,6 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     let mut session = arguments.target.session()?;
     interrupt::last_line("interrupted. Nothing was changed".to_owned());
     if let Some(source) = arguments.source.clone() {
-        Box::pin(arguments.require_levels(&mut session)).await?;
         return Box::pin(whole_source::run(&arguments, &source, session)).await;
     }
     let mirror = arguments.mirror.name(&mut session).await.map_err(|failure| match failure {
@@ -117,7 +116,6 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         return rejoin::verb::undo(&mut session, &mirror, &selection, no_salvage, older, consent).await;
     }
     note_unknown();
-    Box::pin(arguments.require_levels(&mut session)).await?;
     let mut run = Run { began, ..Run::new(&arguments, selection, mirror, session) };
     let mut accepted = None;
     if consent.dry_run || consent.will_ask() {
@@ -154,17 +152,6 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
 impl FailoverArguments {
     fn fence(&self) -> Fence {
         Fence::of_flags(self.fence_source, self.no_fence_source)
-    }
-
-    /// Refuses the flags that the cluster's metadata level lacks.
-    async fn require_levels(&self, session: &mut Session) -> Result<(), Failure> {
-        if self.accept_fewer_replicas {
-            Box::pin(request::require_fewer_replicas_level(session)).await?;
-        }
-        if self.detach {
-            Box::pin(request::require_detachment_level(session)).await?;
-        }
-        Ok(())
     }
 }
 

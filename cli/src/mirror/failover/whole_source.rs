@@ -1,5 +1,13 @@
 //! `failover --source`: an ordinary failover of each mirror of one source, all at the same time (ADR 162).
 
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::list_mirrors;
+use cli_support::mirror::selection::Selection;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::site::Site;
+use cli_support::stakes::{AtStake, Stakes};
+use common::words;
 use futures::future::join_all;
 use kagami_mirror::sides::sources::mirrors_from;
 use kagami_report::status::blocked::Blocked;
@@ -7,14 +15,7 @@ use tokio::sync::Mutex;
 
 use super::verb::{FailoverArguments, Run, note_unknown};
 use super::{blocked, pages};
-use crate::failure::Failure;
-use crate::mirror::choice::list_mirrors;
-use crate::mirror::selection::Selection;
 use crate::mirror::several::{Outcomes, heading};
-use crate::session::Session;
-use crate::site::Site;
-use crate::stakes::{AtStake, Stakes};
-use crate::{output, words};
 
 pub async fn run(arguments: &FailoverArguments, source: &str, mut session: Session) -> Result<(), Failure> {
     let (consent, here) = (arguments.consent, session.site().name().to_owned());

@@ -3,18 +3,18 @@
 
 use std::collections::BTreeSet;
 
+use cli_support::admin::gather::{MirrorLook, look_at};
+use cli_support::admin::history::{self, Entry};
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::list_mirrors;
+use cli_support::session::Session;
 use common::metadata::commands::UNFENCE;
+use common::words;
 use protocol::ApiKey;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::mirror_commands::HistoryEntry;
 
 use super::history::{is_reopening, was_during_failback};
-use crate::admin::gather::{MirrorLook, look_at};
-use crate::admin::history::{self, Entry};
-use crate::failure::Failure;
-use crate::mirror::choice::list_mirrors;
-use crate::session::Session;
-use crate::words;
 
 /// What one cluster has copied from the other cluster.
 #[derive(Default)]
@@ -281,9 +281,10 @@ pub fn warn_of_unknown(unknown: Vec<&str>, production: &str) {
 
 #[cfg(test)]
 mod tests {
+    use cli_support::admin::text;
+    use kagami_mirror::topics::partitions::DescribedPartition;
+
     use super::*;
-    use crate::admin::gather::DescribedPartition;
-    use crate::admin::text;
 
     /// Each line is `at_ms verb topics...`. With `is_exact`, an entry has the list of its releases. The verb `give-up`
     /// stands for a failover during a failback.

@@ -3,17 +3,16 @@
 
 use std::collections::BTreeSet;
 
+use cli_support::admin::text;
+use cli_support::admin::topic_configs::TOPIC_RESOURCE;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
 use common::mirror_state::{MIRROR_NAME_CONFIG, REMOVED_SUFFIX};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::mirror_commands::DescribeMirrorHistoryRequest;
 use protocol::{ApiKey, ErrorCode};
-
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::topic::TOPIC_RESOURCE;
 
 const TOPICS_IN_A_REQUEST: usize = 1_000;
 
@@ -60,10 +59,10 @@ fn unlisted(response: &DescribeConfigsResponse, listed: &[ListedMirror]) -> BTre
         .collect()
 }
 
-/// A cluster that keeps no history, or none of this mirror, hides nothing.
+/// A cluster that keeps no history of this mirror hides nothing.
 fn check(mirror: &str, code: i16, message: Option<&str>) -> Result<(), Failure> {
     match ErrorCode::from_code(code) {
-        Some(ErrorCode::UnsupportedVersion | ErrorCode::UnknownMirror) => Ok(()),
+        Some(ErrorCode::UnknownMirror) => Ok(()),
         _ => Failure::check(&format!("history of mirror {mirror}"), code, message),
     }
 }
@@ -95,7 +94,6 @@ mod tests {
         for (code, passes) in [
             (ErrorCode::None, true),
             (ErrorCode::UnknownMirror, true),
-            (ErrorCode::UnsupportedVersion, true),
             (ErrorCode::MirrorAuthorizationFailed, false),
             (ErrorCode::RequestTimedOut, false),
         ] {

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use cli_support::admin::history::{Entry, is_release, read_if_kept, surely_released};
+use cli_support::failure::Failure;
+use cli_support::session::Session;
 use common::metadata::commands::{DURING_FAILBACK, UNFENCE};
 use protocol::mirror::mirror_commands::HistoryEntry;
-
-use crate::admin::history::{Entry, is_release, read_if_kept, surely_released};
-use crate::failure::Failure;
-use crate::session::Session;
 
 /// Such a release gives up a failback, or is a real failover in the middle of a failback. No cluster knows which.
 pub(super) fn was_during_failback(told: &HistoryEntry) -> bool {
@@ -34,8 +33,9 @@ pub async fn last_reopenings_ms(session: &mut Session) -> Result<BTreeMap<String
 
 #[cfg(test)]
 mod tests {
+    use cli_support::admin::text;
+
     use super::*;
-    use crate::admin::text;
 
     #[test]
     fn a_failback_that_was_given_up_dates_no_change_of_sides() {

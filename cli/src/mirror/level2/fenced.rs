@@ -3,8 +3,12 @@
 
 use std::time::Duration;
 
+use cli_support::failure::{Failure, and};
+use cli_support::interrupt::Interrupts;
+use cli_support::terminal;
 use common::metadata::operations::{Kind, MirrorOperation, State, Step};
 use common::process::fault;
+use common::words;
 use kagami_mirror::operation::switchover::checks::NO_ROUND_OF_OFFSETS;
 use kagami_mirror::operation::switchover::{Answers, Half, Memory, Next, Question, Side, named};
 use kagami_mirror::reason::ReasonCode;
@@ -13,14 +17,11 @@ use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
 use protocol::mirror::describe_drain::SwitchoverView;
 use tokio::time::{Instant, sleep};
 
-use crate::failure::Failure;
-use crate::interrupt::Interrupts;
 use crate::mirror::pair::steps::{despite, drained_text, fenced_text, step_done};
-use crate::mirror::pair::{Pair, Stop, and, copies_groups, pause_since, require_normal_mode};
+use crate::mirror::pair::{Pair, Stop, copies_groups, pause_since, require_normal_mode};
 use crate::mirror::preflight::acls;
 use crate::mirror::preflight::configs::Comparison;
 use crate::mirror::preflight::survey::{Progress, survey};
-use crate::{terminal, words};
 
 const LIFT_PATIENCE: Duration = Duration::from_secs(3);
 
@@ -179,7 +180,12 @@ impl Run<'_> {
             }
         };
         if proposal.progress.state != State::Running {
-            let why = proposal.progress.reason.as_ref().map(crate::verdict::sentence).unwrap_or_default();
+            let why = proposal
+                .progress
+                .reason
+                .as_ref()
+                .map(kagami_report::status::verdict::sentence)
+                .unwrap_or_default();
             return Err(Stop::Outdated(format!("{why}; {}", self.waits_for)));
         }
         if let Some(request) = proposal.fence {

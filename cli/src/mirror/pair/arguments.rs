@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::mirror::choice::MirrorChoice;
+use cli_support::target::{FromTarget, ServerTarget};
 
-use crate::mirror::choice::MirrorChoice;
 use crate::mirror::older::OlderConsent;
-use crate::target::{FromTarget, ServerTarget};
 
 #[derive(Args)]
 #[command(after_help = examples!(

@@ -3,22 +3,23 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cli_support::admin::gather::{describe_all, settled_verdict};
+use cli_support::admin::history::milliseconds;
+use cli_support::admin::wait::Standing;
+use cli_support::failure::{Failure, and};
+use cli_support::output;
+use common::words;
 use kagami_mirror::operation::switchover::{Side, named};
 use protocol::mirror::alter_fence::TopicStanding;
 use tokio::time::Instant;
 
 use super::steps::step_done;
 use super::way_back::WayBack;
-use super::{PEER_PATIENCE, Pair, and, left_behind, pause_since, topic_names};
-use crate::admin::gather::{describe_all, settled_verdict};
-use crate::admin::history::milliseconds;
-use crate::admin::wait::Standing;
-use crate::failure::Failure;
+use super::{PEER_PATIENCE, Pair, left_behind, pause_since, topic_names};
 use crate::mirror::clients;
 use crate::mirror::cuts::Cuts;
 use crate::mirror::results::tell;
 use crate::mirror::synchronous::await_in_sync;
-use crate::{output, words};
 
 /// Gives the time that the pause has lasted, or else the time of the wait.
 pub async fn await_release(

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use cli_support::admin::configs::configs_of;
+use cli_support::admin::gather::{copied_by, describe_with_reports, look_at};
+use cli_support::admin::metadata::topic_names_at;
+use cli_support::failure::Failure;
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns};
+use common::words;
+use kagami_mirror::topics::partitions::DescribedPartition;
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::cut_detail::NO_CUTS;
 
 use super::{PEER_PATIENCE, Pair, topic_names};
-use crate::admin::configs::configs_of;
-use crate::admin::gather::{DescribedPartition, copied_by, describe_with_reports, look_at};
-use crate::admin::metadata::topic_names_at;
-use crate::admin::operation::has_level;
-use crate::failure::Failure;
 use crate::mirror::results::tell;
-use crate::words;
 
 /// Cannot fail, because the switchover is done. `way_back` is the mirror with which the old source copies.
 pub async fn warn(pair: &mut Pair, moved: &[TopicStanding], way_back: Option<&str>) {
@@ -97,8 +97,6 @@ fn warnings_of_staying(
 /// The patterns whose topics the clusters add to this switchover by themselves.
 async fn covered_patterns(pair: &mut Pair) -> Result<Option<StandingPatterns>, Failure> {
     let covers = !pair.arguments.writers_stopped
-        && has_level(&mut pair.copy, COVERAGE_LEVEL).await?
-        && has_level(&mut pair.source, COVERAGE_LEVEL).await?
         && Box::pin(look_at(&mut pair.copy, &pair.mirror, NO_CUTS)).await?.head.patterns_active;
     if !covers {
         return Ok(None);

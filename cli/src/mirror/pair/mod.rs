@@ -14,7 +14,16 @@ pub mod way_back;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cli_support::admin::configs::configs_of;
+use cli_support::admin::history::Command;
+use cli_support::admin::metadata::{address_of, brokers, cluster_id, listing};
+use cli_support::admin::text;
+use cli_support::failure::{Failure, and};
+use cli_support::mirror::choice::list_mirrors;
+use cli_support::output;
+use cli_support::session::Session;
 use common::process::concurrent::join_all;
+use common::words;
 use kagami_mirror::operation::switchover::checks::has_round_of_offsets;
 use kagami_mirror::operation::switchover::{Ends, MOVE_CLIENTS_MS, Side, named, peer_name};
 use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding, TopicToFence};
@@ -28,15 +37,6 @@ use protocol::{ApiKey, ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep};
 
 pub use self::arguments::SwitchoverArguments;
-use crate::admin::configs::configs_of;
-use crate::admin::history::Command;
-use crate::admin::metadata::{address_of, brokers, cluster_id, listing};
-use crate::admin::text;
-use crate::failure::Failure;
-pub use crate::failure::and;
-use crate::mirror::choice::list_mirrors;
-use crate::session::Session;
-use crate::{output, words};
 
 const BROKER_PATIENCE: Duration = Duration::from_secs(3);
 /// For a cluster that is probably lost, while the clients wait.
@@ -224,13 +224,13 @@ impl Pair {
         Ok(self.alter(side, AlterFenceRequest { topics, ..Default::default() }).await?)
     }
 
-    /// As `look`. `None`: the source cannot have fences.
+    /// As `look`. `None`: the source is Apache Kafka, which has no fences. A refusal can hide one.
     pub async fn look_at_any_source(
         &mut self,
         topics: Vec<TopicToFence>,
     ) -> Result<Option<Vec<TopicStanding>>, Failure> {
         let answer = self.send(Side::Source, AlterFenceRequest { topics, ..Default::default() }).await;
-        if cannot_have_fences(&answer, self.source.lacks(ApiKey::AlterFence)) {
+        if answer.is_err() && self.source.lacks(ApiKey::AlterFence) {
             return Ok(None);
         }
         Ok(Some(self.accepted(Side::Source, answer?)?))
@@ -279,14 +279,6 @@ impl Pair {
             Failure::check(session.site().name(), answer.error_code, answer.error_message.as_deref())?;
         }
         Ok(answers)
-    }
-}
-
-/// Apache Kafka lacks the API, and metadata level 1 refuses it. Each other refusal, such as a denial, can hide a fence.
-fn cannot_have_fences(answer: &Result<AlterFenceResponse, Failure>, lacks_api: bool) -> bool {
-    match answer {
-        Ok(response) => response.error_code == ErrorCode::UnsupportedVersion.code(),
-        Err(_) => lacks_api,
     }
 }
 
@@ -362,22 +354,5 @@ mod tests {
     fn a_fence_gets_as_many_whole_addresses_as_it_can_hold() {
         assert_eq!(peer_name("a:1,b:2").as_str(), "a:1,b:2");
         assert_eq!(peer_name(&["berlin:9092"; 200].join(",")).as_str(), ["berlin:9092"; 83].join(","));
-    }
-
-    #[test]
-    fn a_denial_is_no_sign_of_a_source_without_fences() {
-        let response =
-            |code: ErrorCode| Ok(AlterFenceResponse { error_code: code.code(), ..Default::default() });
-        for (answer, lacks_api, expected) in [
-            (Err(Failure::refused("no such API")), true, true),
-            (response(ErrorCode::UnsupportedVersion), false, true),
-            (response(ErrorCode::None), false, false),
-            (response(ErrorCode::MirrorAuthorizationFailed), false, false),
-            (response(ErrorCode::TopicAuthorizationFailed), false, false),
-            (Err(Failure::refused("wrong password")), false, false),
-            (Err(Failure::timed_out("no answer")), false, false),
-        ] {
-            assert_eq!(cannot_have_fences(&answer, lacks_api), expected, "{answer:?}");
-        }
     }
 }

@@ -1,13 +1,13 @@
 //! The five numbered lines that a switchover prints.
 
+use cli_support::interrupt::Interrupts;
 use common::process::fault;
+use common::words;
 use kagami_report::vocabulary::SWITCHOVER_STEPS;
 use protocol::mirror::alter_fence::TopicStanding;
 
 use super::partition_count;
-use crate::interrupt::Interrupts;
 use crate::mirror::results::{counted, tell};
-use crate::words;
 
 pub const DONE_BEFORE: &str = "an earlier command has done this";
 

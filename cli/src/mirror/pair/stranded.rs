@@ -3,6 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cli_support::admin::gather::describe_all;
+use cli_support::admin::metadata::listing;
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::list_mirrors;
+use cli_support::output;
+use cli_support::site::Site;
+use common::words;
 use kagami_mirror::operation::switchover::{AtCopy, Side, fence_for};
 use protocol::StrBytes;
 use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding};
@@ -10,12 +17,6 @@ use protocol::mirror::list_mirrors::ListedMirror;
 use uuid::Uuid;
 
 use super::Pair;
-use crate::admin::gather::describe_all;
-use crate::admin::metadata::listing;
-use crate::failure::Failure;
-use crate::mirror::choice::list_mirrors;
-use crate::site::Site;
-use crate::{output, words};
 
 /// What has become of a topic at the copy, in the order in which the operator must act. `unfence` opens all topics of
 /// the fence. So it may be a way out only when no topic is left that another cluster takes writes to.
@@ -168,10 +169,10 @@ fn way_out(pair: &Pair, fate: &Fate, topics: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use cli_support::admin::text;
     use protocol::mirror::alter_fence::DescribedFence;
 
     use super::*;
-    use crate::admin::text;
 
     #[test]
     fn a_topic_is_stranded_if_its_fence_is_permanent_and_it_has_left_the_mirror() {

@@ -3,18 +3,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cli_support::admin::gather::describe_all;
+use cli_support::admin::text;
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::{copies_from, list_mirrors};
+use cli_support::session::Session;
+use cli_support::site::Site;
 use kagami_mirror::sides::pairs::choice::{Relation, choose};
 use protocol::mirror::ListMirrorsRequest;
 use protocol::mirror::list_mirrors::{ListedMirror, PeerMirror};
 
 use super::Pair;
-use crate::admin::gather::describe_all;
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::mirror::choice::{copies_from, list_mirrors};
 use crate::mirror::reverse::Filters;
-use crate::session::Session;
-use crate::site::Site;
 
 /// The mirror with which the old source will copy.
 pub struct WayBack {

@@ -1,5 +1,7 @@
 //! The mirror copies ACLs only at intervals, and stops at the take-over. So a switchover asks for one more round.
 
+use cli_support::failure::Failure;
+use cli_support::terminal;
 use kagami_mirror::operation::switchover::Side;
 use kagami_mirror::operation::switchover::checks::{AclVerdict as Verdict, judge_acls};
 use protocol::mirror::DescribeDrainRequest;
@@ -7,9 +9,7 @@ use protocol::mirror::alter_fence::TopicStanding;
 use tokio::time::Instant;
 
 use super::configs::LAST_LOOK;
-use crate::failure::Failure;
 use crate::mirror::pair::{Pair, Stop, pause_since};
-use crate::terminal;
 
 /// Says why the copy may lack ACLs that the source had at `since`. `None`: the switchover may go on.
 pub async fn hindrance(

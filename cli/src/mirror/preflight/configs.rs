@@ -4,22 +4,23 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cli_support::admin::configs::configs_of;
+use cli_support::admin::text;
+use cli_support::admin::topic_configs::TOPIC_RESOURCE;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::terminal;
 use common::config::mirror::{TopicPropertiesExclude, own_retention};
 use common::config::topic::copying::DescribedTopic;
+use kagami_mirror::operation::following::EXCLUDE;
 use kagami_mirror::operation::switchover::checks::differing_key;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::mirror::alter_fence::TopicStanding;
 use tokio::time::Instant;
 
-use crate::admin::configs::configs_of;
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::mirror::exclusion::{EXCLUDE, excluded};
+use crate::mirror::exclusion::excluded;
 use crate::mirror::pair::{Pair, pause_since, topic_names};
-use crate::session::Session;
-use crate::terminal;
-use crate::topic::TOPIC_RESOURCE;
 
 /// An answer has all keys of each topic.
 const TOPICS_IN_A_REQUEST: usize = 1_000;

@@ -3,17 +3,18 @@
 
 use std::collections::BTreeSet;
 
+use cli_support::admin::history::{self, Entry};
+use cli_support::failure::Failure;
+use cli_support::output;
+use common::words;
 use kagami_mirror::operation::switchover::named;
 use kagami_mirror::sides::direction::{Direction, FORKS};
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::operations::Kind;
 
-use crate::admin::history::{self, Entry};
-use crate::failure::Failure;
 use crate::mirror::history_order::direction::{DOUBTS, Objections, Past, taken_over_here, warn_of_unknown};
 use crate::mirror::pair::{Pair, topic_names};
 use crate::mirror::rejoin::direction;
-use crate::{output, words};
 
 /// What the operator can do with a mirror that has released `topics`.
 pub async fn advice(pair: &mut Pair, topics: &BTreeSet<String>) -> String {

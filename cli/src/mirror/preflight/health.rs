@@ -4,22 +4,24 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cli_support::admin::gather::{describe_all, describe_with_reports, settled_verdict};
+use cli_support::admin::printable;
+use cli_support::failure::Failure;
+use cli_support::output;
 use common::mirror_state::MirrorState;
+use common::words;
 use kagami_mirror::operation::switchover::Side;
 use kagami_mirror::operation::switchover::checks::stops_switchover;
 use kagami_mirror::reason::{ReasonCode, sentences};
+use kagami_mirror::topics::partitions::DescribedPartition;
+use kagami_report::status::verdict::{Verdict, code, sentence};
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::describe_mirrors::GroupOffsets;
 use tokio::time::Instant;
 
-use crate::admin::gather::{DescribedPartition, describe_all, describe_with_reports, settled_verdict};
-use crate::admin::printable;
-use crate::failure::Failure;
 use crate::mirror::pair::left_behind::warn_of_what_stays;
 use crate::mirror::pair::{Pair, copies_groups, partition_count, pause_since, topic_names};
 use crate::mirror::results::tell;
-use crate::verdict::{Verdict, code, sentence};
-use crate::{output, words};
 
 /// After an election or a restart, a healthy mirror needs a moment until it shows its state.
 const SETTLES_WITHIN: Duration = Duration::from_secs(10);
@@ -120,7 +122,7 @@ async fn require_ready(pair: &mut Pair, moved: &BTreeSet<String>) -> Result<(), 
     tell!(Switchover { readiness: verdict.as_value() });
     let found = verdict.findings();
     if !found.is_empty() {
-        eprintln!("{}", crate::findings::text(&found, &pair.copy.site().access()));
+        eprintln!("{}", cli_support::findings::text(&found, &pair.copy.site().access()));
     }
     match obstacles(&verdict).reasons().first() {
         Some(first) => Err(Failure::refused(format!(

@@ -2,6 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cli_support::admin::gather::describe_all;
+use cli_support::admin::text;
+use cli_support::failure::{Failure, and};
+use cli_support::output;
+use common::words;
 use kagami_mirror::operation::switchover::checks::obstacle_at_source;
 use kagami_mirror::operation::switchover::{Side, fence_for, named};
 use kagami_mirror::reason::ReasonCode;
@@ -10,11 +15,7 @@ use protocol::messages::TopicName;
 use protocol::mirror::alter_fence::{FenceStage, TopicStanding, TopicToFence};
 
 use super::earlier;
-use crate::admin::gather::describe_all;
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::mirror::pair::{Pair, and, stranded, topic_names};
-use crate::{output, words};
+use crate::mirror::pair::{Pair, stranded, topic_names};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Progress {

@@ -3,24 +3,24 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use cli_support::admin::configs::{alter_mirror, visible_configs};
+use cli_support::admin::metadata::cluster_id;
+use cli_support::arguments::key_values;
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::{MirrorChoice, list_mirrors};
+use cli_support::site::Site;
+use cli_support::target::{FromTarget, ServerTarget};
+use cli_support::terminal::Consent;
+use cli_support::{interrupt, output};
 use common::config::mirror::MIRROR_CONFIGS;
+use common::words;
 use kagami_mirror::operation::following::EXCLUDE;
 use kagami_mirror::sides::direction::Force;
 use serde_json::json;
 
 use super::{MayCut, NewSource, Rejoin};
-use crate::admin::configs::{alter_mirror, visible_configs};
-use crate::admin::metadata::cluster_id;
-use crate::admin::operation::has_level;
-use crate::failure::Failure;
-use crate::mirror::choice::{MirrorChoice, list_mirrors};
 use crate::mirror::older::OlderConsent;
 use crate::mirror::swapped::{Given, Verb};
-use crate::site::Site;
-use crate::target::{FromTarget, ServerTarget};
-use crate::terminal::Consent;
-use crate::topic::key_values;
-use crate::{interrupt, output, words};
 
 /// The keys with which a mirror logs in at its source, and trusts it.
 const SECURITY_PREFIXES: [&str; 3] = ["security.", "sasl.", "ssl."];
@@ -66,13 +66,6 @@ async fn change(arguments: ChangeSourceArguments) -> Result<(), Failure> {
     consent.require()?;
     interrupt::last_line("interrupted. Nothing was changed".to_owned());
     let name = mirror.name(&mut here).await?;
-    if !has_level(&mut here, SOURCE_CHANGE_LEVEL).await? {
-        return Err(Failure::refused(format!(
-            "a change of source needs metadata level {SOURCE_CHANGE_LEVEL} at {}. Nothing was changed. When all its \
-             nodes run the new version, run `kagami quorum upgrade`",
-            site.name()
-        )));
-    }
     let cluster_id = cluster_id(&mut there).await?.to_string();
     output::fields(json!({ "source_cluster_id": cluster_id }));
     let mirrors = list_mirrors(&mut here).await?;

@@ -3,22 +3,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cli_support::admin::configs::wire_configs;
+use cli_support::admin::gather::look_at;
+use cli_support::admin::history::{self, Entry};
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::list_mirrors;
+use cli_support::output;
+use cli_support::session::Session;
+use common::words;
 use kagami_mirror::sides::direction::{Direction, FORKS, Force};
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::Kind;
 
-use crate::admin::configs::wire_configs;
-use crate::admin::gather::look_at;
-use crate::admin::history::{self, Entry};
-use crate::failure::Failure;
-use crate::mirror::choice::list_mirrors;
 use crate::mirror::history_order::direction::{
     DOUBTS, Past, taken_over_here, unchecked, warn_of_unknown, writable,
 };
 use crate::mirror::history_order::hidden;
 use crate::mirror::preview;
-use crate::session::Session;
-use crate::{output, words};
 
 #[derive(Default)]
 pub struct Directions(BTreeMap<String, Direction>);

@@ -3,7 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use cli_support::admin::gather::{MirrorLook, look_with_verdict};
+use cli_support::admin::metadata::all_topics;
+use cli_support::arguments::key_values;
+use cli_support::failure::{Failure, and};
+use cli_support::mirror::choice::{NameArgument, copies_from, list_mirrors};
+use cli_support::mirror::selection::Selection;
+use cli_support::session::Session;
+use cli_support::site::Site;
+use cli_support::target::{FromTarget, ServerTarget};
+use cli_support::terminal::Consent;
+use cli_support::{interrupt, output};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns};
+use common::words;
 use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::sides::direction::Force;
 use kagami_mirror::sides::pairs::guard::not_production;
@@ -15,22 +27,11 @@ use uuid::Uuid;
 use super::direction::Sides;
 use super::pairs::{OtherCluster, Totals, default_name};
 use super::{MayCut, Rejoin};
-use crate::admin::gather::{MirrorLook, look_with_verdict};
-use crate::admin::metadata::all_topics;
-use crate::failure::{Failure, and};
-use crate::mirror::choice::{NameArgument, copies_from, list_mirrors};
 use crate::mirror::history_order::direction::Past;
 use crate::mirror::older::OlderConsent;
 use crate::mirror::reverse::Filters;
 use crate::mirror::round_trip::{self, Failback};
-use crate::mirror::selection::Selection;
 use crate::mirror::swapped::{Given, Verb};
-use crate::session::Session;
-use crate::site::Site;
-use crate::target::{FromTarget, ServerTarget};
-use crate::terminal::Consent;
-use crate::topic::key_values;
-use crate::{interrupt, output, words};
 
 #[derive(Args)]
 #[command(after_help = examples!(

@@ -13,8 +13,20 @@ pub mod verb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cli_support::admin::configs::{alter_mirror, wire_configs};
+use cli_support::admin::gather::{MirrorLook, copied_by, look_at};
+use cli_support::admin::history::Command;
+use cli_support::admin::operation::{Operation, Watched, await_undo};
+use cli_support::admin::text;
+use cli_support::admin::wait::{OnProgress, Standing, Wanted, watch};
+use cli_support::failure::{Failure, and};
+use cli_support::mirror::selection::Selection;
+use cli_support::session::Session;
+use common::words;
 use kagami_mirror::operation::dry_run::Preview;
 use kagami_mirror::sides::direction::Force;
+use kagami_mirror::topics::partitions::DescribedPartition;
+use protocol::mirror::PreviewMirrorOperationRequest as Request;
 use protocol::mirror::cut_detail::{NO_CUTS, PREPARING_CUTS};
 use protocol::mirror::operations::{Kind, OperationConsent};
 use protocol::mirror::plan_mirror::PlannedTopic;
@@ -24,18 +36,8 @@ use uuid::Uuid;
 use self::obstacles::Obstacles;
 use super::cuts::Cuts;
 use super::older::OlderConsent;
-use super::preview::{self, Request};
+use super::preview;
 use super::reverse::Filters;
-use super::selection::Selection;
-use crate::admin::configs::{alter_mirror, wire_configs};
-use crate::admin::gather::{DescribedPartition, MirrorLook, copied_by, look_at};
-use crate::admin::history::Command;
-use crate::admin::operation::{Operation, Watched, await_undo, stores_operations};
-use crate::admin::text;
-use crate::admin::wait::{OnProgress, Standing, Wanted, watch};
-use crate::failure::{Failure, and};
-use crate::session::Session;
-use crate::words;
 
 /// Which records the leaders may cut.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -87,7 +89,7 @@ impl NewSource {
         }
         operation.is_all = true;
         operation.request.options.source_cluster_id = text(&self.cluster_id);
-        Box::pin(operation.start_stored(session)).await.map(drop).map_err(|failure| match failure {
+        Box::pin(operation.start(session)).await.map(drop).map_err(|failure| match failure {
             Failure::Refused(_) => and(failure, state),
             other => other,
         })?;
@@ -257,11 +259,10 @@ impl Rejoin {
             (Some(new_source), _) => Box::pin(new_source.follow(session, operation)).await?,
             // The last step of a switchover is no operation of its own.
             (_, MayCut::Nothing) => operation.send_as_older_request(session).await?,
-            _ => operation.start(session).await?,
+            _ => drop(operation.start(session).await?),
         }
         // The operation takes the arriving topics, unless the patterns of a new mirror were faster.
         if kind == Kind::Failback
-            && stores_operations(session).await?
             && let Ok(started) = Box::pin(Watched::of(session, command.note().id)).await
         {
             let mut topics = BTreeSet::from_iter(self.topics.into_iter().chain(started.topics()));

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use cli_support::failure::Failure;
+use cli_support::output;
+use common::words;
 use kagami_mirror::operation::dry_run::Preview;
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::preview::recopy;
 use kagami_report::status::command::Access;
+use kagami_report::status::verdict::code;
 use protocol::mirror::preview::PreviewReason;
 
 use super::Rejoin;
-use crate::failure::Failure;
 use crate::mirror::preview;
-use crate::verdict::code;
-use crate::{output, words};
 
 pub(super) struct Obstacles<'a> {
     pub rejoin: &'a Rejoin,
@@ -115,6 +116,7 @@ impl Obstacles<'_> {
 
 #[cfg(test)]
 mod tests {
+    use cli_support::admin::text;
     use kagami_mirror::operation::dry_run::unstored;
     use protocol::ErrorCode;
     use protocol::messages::TopicName;
@@ -122,7 +124,6 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::admin::text;
     use crate::mirror::rejoin::{Drilled, MayCut};
 
     /// The topics a, b and c have one partition each.

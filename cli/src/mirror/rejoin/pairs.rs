@@ -3,22 +3,24 @@
 
 use std::collections::BTreeSet;
 
+use cli_support::admin::gather::{MirrorLook, copied_by};
+use cli_support::admin::text;
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::site::Site;
+use common::words;
 use kagami_mirror::operation::dry_run::Preview;
+use kagami_mirror::topics::partitions::DescribedPartition;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::list_mirrors::PeerMirror;
 use protocol::mirror::roles::{DescribedRole, Role};
 
 use super::screen;
-use crate::admin::gather::{DescribedPartition, MirrorLook, copied_by};
-use crate::admin::text;
-use crate::failure::Failure;
 use crate::mirror::cuts::Cuts;
 use crate::mirror::older::Older;
 use crate::mirror::pair::way_back::reverse_mirror;
 use crate::mirror::results::{counted, tell};
-use crate::session::Session;
-use crate::site::Site;
-use crate::{output, words};
 
 /// The part of a failback that concerns one pair of mirrors.
 pub struct PairTopics<'a> {

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use cli_support::output;
+use common::words;
 use kagami_mirror::operation::dry_run::{Preview, counts};
 use protocol::mirror::operations::Kind;
 use protocol::mirror::plan_mirror::PlannedTopic;
 
 use crate::mirror::cuts::{Cut, Cuts, lines};
 use crate::mirror::older::Older;
-use crate::{output, words};
 
 pub struct Screen<'a> {
     pub kind: Kind,
@@ -101,6 +102,7 @@ impl Screen<'_> {
 
 #[cfg(test)]
 mod tests {
+    use cli_support::admin::text;
     use kagami_mirror::operation::dry_run::unstored;
     use kagami_report::status::command::Access;
     use protocol::messages::TopicName;
@@ -109,7 +111,6 @@ mod tests {
     use protocol::mirror::plan_mirror::PlannedPartition;
 
     use super::*;
-    use crate::admin::text;
     use crate::mirror::preview::{request_by_name, warnings};
 
     const NOW_MS: i64 = 1_798_600_000_000;

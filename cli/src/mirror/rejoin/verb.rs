@@ -1,6 +1,16 @@
 //! What `failover --undo`, `failback` and `change-source` print and ask.
 
+use cli_support::admin::control::check_drill;
+use cli_support::admin::drill::describe_drill;
+use cli_support::admin::history::{Command, milliseconds, newest_number};
+use cli_support::admin::wait::Standing;
+use cli_support::failure::Failure;
+use cli_support::mirror::selection::Selection;
+use cli_support::session::Session;
+use cli_support::terminal::{Consent, Progress};
+use cli_support::{interrupt, output};
 use common::process::clock::{Clock, SystemClock};
+use common::words;
 use kagami_report::drill::{DrillDetails, groups_text, refusals_text};
 use kagami_report::status::command::Access;
 use serde_json::json;
@@ -10,21 +20,12 @@ use super::direction::check_undo;
 use super::pairs::Totals;
 use super::screen::{self, Screen};
 use super::{Rejoin, Rejoined};
-use crate::admin::control::check_drill;
-use crate::admin::drill::describe_drill;
-use crate::admin::history::{Command, milliseconds, newest_number};
-use crate::admin::wait::Standing;
-use crate::failure::Failure;
 use crate::mirror::cuts::{Cuts, lines};
 use crate::mirror::failover::source_fence::withdraw_before_undo;
 use crate::mirror::older::{Older, OlderConsent};
 use crate::mirror::preview;
 use crate::mirror::results::{counted, tell};
-use crate::mirror::selection::Selection;
 use crate::mirror::synchronous::await_in_sync;
-use crate::session::Session;
-use crate::terminal::{Consent, Progress};
-use crate::{interrupt, output, words};
 
 pub async fn undo(
     session: &mut Session,

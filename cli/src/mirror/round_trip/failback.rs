@@ -2,6 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use cli_support::admin::gather::{MirrorLook, look_at};
+use cli_support::admin::history::Command;
+use cli_support::admin::metadata::{cluster_id, topic_names_at};
+use cli_support::admin::operation::Watched;
+use cli_support::admin::text;
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::copies_from;
+use cli_support::mirror::creation::{Purpose, create_mirror};
+use cli_support::mirror::selection::Selection;
+use cli_support::session::Session;
+use cli_support::terminal::Consent;
+use cli_support::{dry_run, interrupt, output};
+use common::words;
 use kagami_mirror::operation::switchover::peer_name;
 use kagami_mirror::sides::sources::mirrors_from;
 use protocol::mirror::cut_detail::NO_CUTS;
@@ -12,22 +25,10 @@ use serde_json::json;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::operation::{Shown, request};
+use super::operation::{Shown, preview_of, request};
 use super::{mirror_to, mirrors_of, no_mirror};
-use crate::admin::gather::{MirrorLook, look_at};
-use crate::admin::history::Command;
-use crate::admin::metadata::{cluster_id, topic_names_at};
-use crate::admin::operation::Watched;
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::mirror::choice::copies_from;
-use crate::mirror::create::{Purpose, create_mirror};
 use crate::mirror::pair::PEER_PATIENCE;
-use crate::mirror::selection::Selection;
 use crate::mirror::several::{Outcomes, heading};
-use crate::session::Session;
-use crate::terminal::Consent;
-use crate::{dry_run, interrupt, output, words};
 
 /// The value of `OperationOptions::force` for `--force`.
 pub(super) const ALWAYS: i8 = 2;
@@ -127,9 +128,9 @@ impl Failback {
             }
             let look_again = async |kagami: &mut Session, _| {
                 let checked = Box::pin(start.dry_run(kagami)).await?;
-                checked.outcome().map(|()| checked.preview(kagami))
+                checked.outcome().map(|()| preview_of(&checked, kagami))
             };
-            let preview = checked.preview(kagami);
+            let preview = preview_of(&checked, kagami);
             Box::pin(self.consent.ask(kagami, ("this cluster's name", name), preview, look_again)).await?;
         }
         let status = kagami.site().status_command();
@@ -138,7 +139,7 @@ impl Failback {
         ));
         let began = Instant::now();
         let watched = Box::pin(start.carry_out(kagami, running, &mut shown)).await?;
-        let (partitions, took) = (watched.preview(kagami).partitions(), began.elapsed());
+        let (partitions, took) = (preview_of(&watched, kagami).partitions(), began.elapsed());
         output::fields(json!({ "pushing": partitions, "took_ms": took.as_millis() as u64 }));
         println!("{} PUSHING after {}.", words::count(partitions, "partition"), words::duration(took));
         let choice = named.map(|name| format!(" {}", words::flag("--mirror", &name)));

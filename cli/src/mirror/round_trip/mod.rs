@@ -7,18 +7,16 @@ mod operation;
 mod preview;
 mod switchover;
 
+use cli_support::admin::metadata::cluster_id;
+use cli_support::failure::Failure;
+use cli_support::mirror::choice::list_mirrors;
+use cli_support::session::Session;
 use protocol::ApiKey;
 use protocol::mirror::list_mirrors::ListedMirror;
 
 pub use self::failback::{Failback, cancel_push};
 pub use self::switchover::{go_home, leave};
-use super::choice::list_mirrors;
 use super::rejoin::failback::mirror_name;
-use crate::admin::metadata::cluster_id;
-use crate::admin::operation::stores_operations;
-use crate::failure::Failure;
-use crate::output;
-use crate::session::Session;
 
 pub async fn is_kafka(session: &mut Session) -> Result<bool, Failure> {
     cluster_id(session).await?;
@@ -27,17 +25,10 @@ pub async fn is_kafka(session: &mut Session) -> Result<bool, Failure> {
 
 /// The mirrors of the cluster that writes to Kafka.
 async fn mirrors_of(kagami: &mut Session) -> Result<Vec<ListedMirror>, Failure> {
-    let (name, flags) = (kagami.site().name().to_owned(), kagami.site().flags());
+    let name = kagami.site().name().to_owned();
     if is_kafka(kagami).await? {
         return Err(Failure::refused(format!(
             "--from must name a Kagami cluster, but {name} runs Apache Kafka"
-        )));
-    }
-    if !stores_operations(kagami).await? {
-        let upgrade = output::next(format!("kagami quorum upgrade {flags} --dry-run"));
-        return Err(Failure::refused(format!(
-            "failing back to Apache Kafka needs metadata level 3 at {name}. Nothing was changed. To see \
-             whether the level can be raised, run: {upgrade}"
         )));
     }
     list_mirrors(kagami).await

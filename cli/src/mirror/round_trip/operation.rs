@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use cli_support::admin::history::Command;
+use cli_support::admin::operation::Watched;
+use cli_support::admin::text;
+use cli_support::output;
+use cli_support::session::Session;
 use protocol::mirror::StartMirrorOperationRequest;
 use protocol::mirror::operations::{Kind, Step};
 use serde_json::json;
 
 use super::preview::Preview;
-use crate::admin::history::Command;
-use crate::admin::operation::Watched;
-use crate::admin::text;
-use crate::output;
-use crate::session::Session;
 
 pub fn request(kind: Kind, mirror: &str, command: &Command) -> StartMirrorOperationRequest {
     let command = command.note();
@@ -25,10 +25,8 @@ pub fn request(kind: Kind, mirror: &str, command: &Command) -> StartMirrorOperat
     }
 }
 
-impl Watched {
-    pub fn preview(&self, kagami: &Session) -> Preview {
-        Preview::new(&self.told.progress, kagami.site())
-    }
+pub fn preview_of(watched: &Watched, kagami: &Session) -> Preview {
+    Preview::new(&watched.told.progress, kagami.site())
 }
 
 /// Prints each part of the preview once. An operation can add notes while it runs.
@@ -50,7 +48,7 @@ impl Shown {
         if watched.told.progress.preview.is_none() || (watched.runs() && watched.step() == Step::Checking) {
             return;
         }
-        let preview = watched.preview(kagami);
+        let preview = preview_of(watched, kagami);
         output::fields(json!({ "partitions": preview.partitions(), "preview": preview.as_value() }));
         if !std::mem::replace(&mut self.has_shown_plan, true) {
             let table = preview.table().filter(|_| self.has_table);

@@ -1,22 +1,23 @@
 //! PURE: the cluster's preview of an operation with Apache Kafka, for people and for programs.
 
+use cli_support::admin::{printable, text};
+use cli_support::output;
+use cli_support::site::Site;
+use cli_support::stakes::{AtStake, Stakes};
+use common::words;
 use kagami_mirror::operation::loss::Losses;
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::topics::partitions::not_negative;
 use kagami_report::status::command::Access;
 use kagami_report::status::finding::Finding;
+use kagami_report::status::verdict::{code, sentence};
 use protocol::mirror::operations::{
     ChangeKind, KafkaChange, KafkaPreview, PartitionLoss, PreviewedTopic, Progress, Step,
 };
 use protocol::mirror::reason::DescribedReason;
 use serde_json::{Value, json};
 
-use crate::admin::gather::not_negative;
-use crate::admin::{printable, text};
 use crate::mirror::cuts::lines;
-use crate::site::Site;
-use crate::stakes::{AtStake, Stakes};
-use crate::verdict::{code, sentence};
-use crate::{output, words};
 
 const COLUMNS: [&str; 7] = ["topic", "partitions", "to push", "kept there", "repairs", "padding", "shift"];
 

@@ -2,6 +2,15 @@
 
 use std::time::Duration;
 
+use cli_support::admin::history::{Command, milliseconds};
+use cli_support::admin::operation::Watched;
+use cli_support::admin::wait::{Standing, Wanted, watch};
+use cli_support::failure::{Failure, and};
+use cli_support::session::Session;
+use cli_support::site::Site;
+use cli_support::terminal::Consent;
+use cli_support::{interrupt, output};
+use common::words;
 use kagami_mirror::operation::switchover::peer_name;
 use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::StartMirrorOperationRequest;
@@ -11,23 +20,14 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::failback::ALWAYS;
-use super::operation::{Shown, request};
+use super::operation::{Shown, preview_of, request};
 use super::preview::Preview;
 use super::{mirror_to, mirrors_of, no_mirror};
-use crate::admin::history::{Command, milliseconds};
-use crate::admin::operation::Watched;
-use crate::admin::operation::has_level;
-use crate::admin::wait::{Standing, Wanted, watch};
-use crate::failure::Failure;
 use crate::mirror::clients;
 use crate::mirror::cuts::Cuts;
 use crate::mirror::pair::steps::{show_step, step_done};
-use crate::mirror::pair::{Pair, SwitchoverArguments, and};
+use crate::mirror::pair::{Pair, SwitchoverArguments};
 use crate::mirror::swapped::Given;
-use crate::session::Session;
-use crate::site::Site;
-use crate::terminal::Consent;
-use crate::{interrupt, output, words};
 
 /// The command's own time is over by then.
 const LAST_LOOK: Duration = Duration::from_secs(2);
@@ -58,15 +58,6 @@ pub async fn go_home(
         ));
     }
     let mirrors = Box::pin(mirrors_of(&mut kagami)).await?;
-    // An older cluster would ignore the flag.
-    if arguments.carry_deletions_and_acls && !has_level(&mut kagami, CARRY_OVER_LEVEL).await? {
-        let upgrade = output::next(format!("kagami quorum upgrade {} --dry-run", kagami.site().flags()));
-        return Err(Failure::refused(format!(
-            "--carry-deletions-and-acls needs metadata level {CARRY_OVER_LEVEL} at {}. Nothing was changed. To see \
-             whether the level can be raised, run: {upgrade}",
-            kagami.site().name()
-        )));
-    }
     let (mirror, true) = Box::pin(mirror_to(&mut kafka, &mirrors, arguments.choice.given())).await? else {
         let (flags, from) = (kafka.site().flags(), kagami.site().as_from());
         let failback = output::next(format!("kagami mirror failback {flags} {from} --dry-run"));
@@ -185,7 +176,7 @@ impl Switchover {
         let (old, new) = self.sides();
         let (topics, new) = (words::count(checked.topics().len(), "topic"), new.name().to_owned());
         println!("The writes to {topics} move from {} to {new}.", old.name());
-        let preview = checked.preview(&self.kagami);
+        let preview = preview_of(&checked, &self.kagami);
         for shift in preview.shifts() {
             println!("Shift: {shift}");
         }
@@ -194,7 +185,7 @@ impl Switchover {
         }
         let look_again = async |kagami: &mut Session, _| {
             let checked = Box::pin(Watched::dry_run(kagami, request)).await?;
-            checked.outcome().map(|()| checked.preview(kagami))
+            checked.outcome().map(|()| preview_of(&checked, kagami))
         };
         Box::pin(consent.ask(&mut self.kagami, ("this cluster's name", &new), preview, look_again))
             .await
@@ -269,7 +260,7 @@ impl Switchover {
     }
 
     async fn show_steps(&mut self, watched: &Watched) {
-        let preview = watched.preview(&self.kagami);
+        let preview = preview_of(&watched, &self.kagami);
         while !self.moves_nothing(watched) && self.steps_done < steps_done(self.kind, &watched.told.progress)
         {
             self.steps_done += 1;
@@ -348,7 +339,7 @@ impl Switchover {
             "Start the consumers at {kafka}. Restart each that still runs, because its position is not \
              valid at {kafka}."
         );
-        if let left @ 1.. = watched.preview(&self.kagami).not_carried_over() {
+        if let left @ 1.. = preview_of(&watched, &self.kagami).not_carried_over() {
             println!(
                 "Not carried over to {kafka}: {}. The notes above have the commands. {} copies {kafka} again, so \
                  records, groups and ACLs that {kafka} has kept can come back.",

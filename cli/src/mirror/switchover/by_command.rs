@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use cli_support::admin::history::Ended;
+use cli_support::failure::Failure;
+use cli_support::interrupt::Interrupts;
 use kagami_mirror::operation::switchover::{Side, fence_for, named};
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
 use tokio::time::{Instant, sleep};
 
-use crate::admin::history::Ended;
-use crate::failure::Failure;
-use crate::interrupt::Interrupts;
 use crate::mirror::level2::fenced;
 use crate::mirror::pair::finish::{await_release, copied_back, create_way_back, tell_end};
 use crate::mirror::pair::steps::{DONE_BEFORE, despite, step_done};

@@ -1,16 +1,17 @@
 //! `switchover --cancel`: ends a switchover before the copy has taken over, while both clusters answer. It withdraws
 //! the copy's ticket, and then lifts the fence, so that the source accepts writes again.
 
+use cli_support::failure::Failure;
+use cli_support::output;
+use common::words;
 use kagami_mirror::operation::switchover::{Side, named};
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::FenceAction;
 use serde_json::json;
 
 use super::halves::{self, Found};
-use crate::failure::Failure;
 use crate::mirror::pair::{Pair, Stop, stranded, topic_names};
 use crate::mirror::preflight::survey::{Progress, survey};
-use crate::{output, words};
 
 pub async fn cancel(pair: &mut Pair) -> Result<(), Failure> {
     let (source, copy) = pair.names();
@@ -51,7 +52,7 @@ pub async fn cancel(pair: &mut Pair) -> Result<(), Failure> {
     if let Found::Running(id) = found {
         halves::cancel(&mut pair.source, id).await?;
     }
-    let has_cancelled = progress != Progress::NotBegun || !matches!(found, Found::Nothing | Found::NoLevel);
+    let has_cancelled = progress != Progress::NotBegun || found != Found::Nothing;
     let outcome = match has_cancelled {
         true => format!("{source} takes writes to {count}, and {copy} stays the copy."),
         false => format!(

@@ -1,28 +1,28 @@
 //! Step 1 of a switchover: all checks that can be made before the writes stop.
 
+use cli_support::admin::configs::wire_configs;
+use cli_support::admin::gather::copied_by;
+use cli_support::admin::text;
+use cli_support::failure::{Failure, and};
+use cli_support::mirror::check::check_source;
+use cli_support::session::Session;
+use cli_support::terminal::Consent;
+use common::words;
 use kagami_mirror::operation::loss::Losses;
 use kagami_mirror::reason::ReasonCode;
+use kagami_report::status::verdict::code;
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::operations::Kind;
-use protocol::mirror::{AddTopicsToMirrorRequest, CommandNote};
+use protocol::mirror::{AddTopicsToMirrorRequest, CommandNote, PreviewMirrorOperationRequest as Request};
 
-use crate::admin::configs::wire_configs;
-use crate::admin::gather::copied_by;
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::mirror::check::check_source;
 use crate::mirror::older::Older;
 use crate::mirror::pair::steps::{DONE_BEFORE, show_step, step_done};
 use crate::mirror::pair::way_back::{WayBack, way_back};
-use crate::mirror::pair::{Pair, and, partition_count, require_normal_mode, topic_names};
+use crate::mirror::pair::{Pair, partition_count, require_normal_mode, topic_names};
 use crate::mirror::preflight::health::copy_is_healthy;
 use crate::mirror::preflight::survey::{Progress, survey};
-use crate::mirror::preview::{self, Request};
+use crate::mirror::preview;
 use crate::mirror::results::tell;
-use crate::session::Session;
-use crate::terminal::Consent;
-use crate::verdict::code;
-use crate::words;
 
 pub async fn check(
     pair: &mut Pair,

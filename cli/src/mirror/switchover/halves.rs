@@ -3,8 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cli_support::admin::history::Ended;
+use cli_support::admin::operation::{self, WAIT, Watched, list};
+use cli_support::admin::text;
+use cli_support::admin::wait::{Wanted, watch};
+use cli_support::failure::{Failure, and};
+use cli_support::interrupt::Interrupts;
+use cli_support::session::Session;
+use cli_support::terminal;
+use common::words;
 use kagami_mirror::operation::switchover::{Side, listed, peer_name};
 use kagami_mirror::reason::ReasonCode;
+use kagami_report::status::verdict::{code, sentence};
 use protocol::messages::TopicName;
 use protocol::mirror::DeleteMirrorRequest;
 use protocol::mirror::alter_fence::{TopicStanding, TopicToFence};
@@ -16,26 +26,15 @@ use protocol::mirror::operations::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::admin::history::Ended;
-use crate::admin::operation::{self, WAIT, Watched, has_level, list, stores_operations};
-use crate::admin::text;
-use crate::admin::wait::{Wanted, watch};
-use crate::failure::Failure;
-use crate::interrupt::Interrupts;
 use crate::mirror::cuts::Cuts;
 use crate::mirror::pair::steps::{despite, drained_text, fenced_text, step_done};
 use crate::mirror::pair::way_back::WayBack;
-use crate::mirror::pair::{PEER_PATIENCE, Pair, and, copies_groups, finish, partition_count, topic_names};
+use crate::mirror::pair::{PEER_PATIENCE, Pair, copies_groups, finish, partition_count, topic_names};
 use crate::mirror::results::tell;
-use crate::session::Session;
-use crate::verdict::{code, sentence};
-use crate::{terminal, words};
 
 /// What the clusters know of a switchover of this mirror.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Found {
-    /// A cluster is below the level of stored operations.
-    NoLevel,
     Nothing,
     /// Another command is between its two starts, or has died there.
     OnlyCopy(Uuid),
@@ -45,9 +44,6 @@ pub enum Found {
 }
 
 pub async fn find(pair: &mut Pair) -> Result<Found, Failure> {
-    if !(stores_operations(&mut pair.copy).await? && stores_operations(&mut pair.source).await?) {
-        return Ok(Found::NoLevel);
-    }
     let (at_copy, at_source) =
         (list(&mut pair.copy, Some(&pair.mirror)).await?, list(&mut pair.source, None).await?);
     let runs = |one: &DescribedOperation| one.progress.state == State::Running;
@@ -91,8 +87,6 @@ struct Watch<'a> {
     open_at: Option<Instant>,
     /// The time that the start of the source's operation has taken. No answer of the source should be older.
     round_trip: Duration,
-    /// The copy's `done` means that its leaders accept writes. Older controllers do not ask the leaders.
-    is_done_confirmed: bool,
 }
 
 pub async fn run(
@@ -104,10 +98,8 @@ pub async fn run(
 ) -> Result<(), Failure> {
     pair.renew();
     let with_groups = copies_groups(&mut pair.copy, &pair.mirror).await?;
-    let is_done_confirmed = has_level(&mut pair.copy, CONFIRMED_LEVEL).await?;
     let (id, round_trip) = (pair.command.note().id, Duration::ZERO);
-    let mut watch =
-        Watch { id, pair, topics: topics.to_vec(), way_back, open_at: None, round_trip, is_done_confirmed };
+    let mut watch = Watch { id, pair, topics: topics.to_vec(), way_back, open_at: None, round_trip };
     if let Err(failure) = Box::pin(watch.start(found)).await {
         Box::pin(watch.delete_new_mirror()).await;
         return Err(failure);
@@ -333,9 +325,6 @@ impl Watch<'_> {
     }
 
     async fn await_release(&mut self) -> Result<Duration, Failure> {
-        if !self.is_done_confirmed {
-            return finish::await_release(self.pair, &self.topics, self.open_at).await;
-        }
         self.pair.renew();
         let (began, goes_on) = (Instant::now(), format!("The release goes on. Then: {}", self.pair.again()));
         let copy =

@@ -20,6 +20,9 @@ mod overrule;
 mod unfence;
 mod writers_stopped;
 
+use cli_support::admin::history::newest_number;
+use cli_support::failure::Failure;
+use cli_support::interrupt;
 use protocol::ApiKey;
 
 use self::halves::Found;
@@ -28,10 +31,6 @@ use super::pair::{Pair, SwitchoverArguments, require_normal_mode, stranded};
 use super::preflight::survey::{self, Progress};
 use super::round_trip;
 use super::swapped::Given;
-use crate::admin::history::newest_number;
-use crate::admin::operation::stores_operations;
-use crate::failure::Failure;
-use crate::interrupt;
 use crate::mirror::results::tell;
 
 pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
@@ -44,10 +43,10 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     let given = Given::switchover(&arguments, copy.site(), source.site());
     let mut pair = given.explain(Box::pin(Pair::open(arguments, copy, source)).await).await?;
     let needs_kafkas_fence = pair.source.lacks(ApiKey::ListMirrors) && !pair.arguments.writers_stopped;
-    if needs_kafkas_fence && stores_operations(&mut pair.copy).await? {
+    if needs_kafkas_fence {
         return Box::pin(round_trip::leave(pair)).await;
     }
-    if pair.arguments.force && !needs_kafkas_fence {
+    if pair.arguments.force {
         return Err(Failure::usage("--force is only for a switchover from or to Apache Kafka"));
     }
     if pair.arguments.cancel {
@@ -67,7 +66,7 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     // The command itself ends a switchover that has begun without operations, or whose last step has failed.
     let (is_stored, mut progress) = match found {
         Found::Running(_) => (true, progress.max(Progress::Fenced)),
-        _ => (found != Found::NoLevel && progress == Progress::NotBegun, progress),
+        _ => (progress == Progress::NotBegun, progress),
     };
     let stranded = Box::pin(stranded::find(&mut pair)).await?;
     let way_back = Box::pin(check::check(&mut pair, progress, &topics)).await?;

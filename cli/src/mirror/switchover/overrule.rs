@@ -1,6 +1,13 @@
 //! `unfence --force` without a fence: this cluster is production again, although another site has notified it of a
 //! failover, or although it was rebuilt from a restore point. The cluster decides (ADR 89, ADR 134).
 
+use cli_support::admin::history::Command;
+use cli_support::admin::text;
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::terminal::Consent;
+use common::words;
 use kagami_mirror::sides::role::naming::Naming;
 use kagami_report::status::synchronous::unsync;
 use protocol::mirror::alter_fence::ListedFence;
@@ -8,13 +15,6 @@ use protocol::mirror::roles::{DescribedRole, Role, RoleAction};
 use protocol::mirror::synchronous::SyncMode;
 use protocol::mirror::{AlterSiteRoleRequest, DescribeMirrorsRequest};
 use serde_json::json;
-
-use crate::admin::history::Command;
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::session::Session;
-use crate::terminal::Consent;
-use crate::{output, words};
 
 pub struct Overruling<'a> {
     pub mirror: Option<&'a str>,

@@ -5,9 +5,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::admin::history::Command;
+use cli_support::admin::metadata::listing;
+use cli_support::admin::text;
+use cli_support::failure::{Failure, and};
+use cli_support::mirror::choice::NameArgument;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::site::Site;
+use cli_support::stakes::{AtStake, Stakes};
+use cli_support::target::AnyTarget;
+use cli_support::terminal::Consent;
 use common::metadata::fences::FAILOVER_TICKET;
 use common::metadata::operations::{Kind, MirrorOperation, State};
 use common::process::concurrent::join_all;
+use common::words;
 use kagami_mirror::operation::switchover::{Answers, AtCopy, Half, Memory, Next};
 use kagami_mirror::sides::direction::Force;
 use kagami_mirror::sides::role::naming::Naming;
@@ -20,19 +32,8 @@ use protocol::mirror::{AlterFenceRequest, AlterFenceResponse};
 use serde_json::json;
 
 use super::overrule::{Overruling, roles};
-use crate::admin::history::Command;
-use crate::admin::metadata::listing;
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::mirror::choice::NameArgument;
-use crate::mirror::pair::{PEER_PATIENCE, and};
+use crate::mirror::pair::PEER_PATIENCE;
 use crate::mirror::unsync::commands_after_unfence;
-use crate::session::Session;
-use crate::site::Site;
-use crate::stakes::{AtStake, Stakes};
-use crate::target::AnyTarget;
-use crate::terminal::Consent;
-use crate::{output, words};
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -361,7 +362,7 @@ async fn name_peers(fences: &mut [ListedFence]) {
     if !fences.iter().any(is_unnamed) {
         return;
     }
-    let known = Box::pin(crate::status::names_of_clusters()).await;
+    let known = Box::pin(cli_support::admin::observe::names_of_clusters()).await;
     for listed in fences.iter_mut().filter(|listed| is_unnamed(listed)) {
         if let Some(name) = known.get(listed.fence.peer_cluster_id.as_str()) {
             listed.fence.peer_name = text(name);

@@ -3,6 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cli_support::admin::history::Ended;
+use cli_support::admin::metadata::all_topics;
+use cli_support::admin::offsets::{EARLIEST, LATEST, offsets};
+use cli_support::failure::{Failure, and};
+use cli_support::interrupt;
+use cli_support::session::Session;
+use common::words;
 use kagami_mirror::operation::switchover::checks::NO_ROUND_OF_OFFSETS;
 use kagami_mirror::operation::switchover::{Ends, Hindrance, Side, named};
 use protocol::messages::TopicName;
@@ -11,22 +18,15 @@ use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
 use protocol::mirror::describe_drain::PartitionEnd;
 use tokio::time::{Instant, sleep};
 
-use crate::admin::history::Ended;
-use crate::admin::metadata::all_topics;
-use crate::admin::offsets::{EARLIEST, LATEST, offsets};
-use crate::failure::Failure;
 use crate::mirror::pair::finish::await_release;
 use crate::mirror::pair::steps::{DONE_BEFORE, despite, drained_text, show_step, step_done};
 use crate::mirror::pair::{
-    Pair, Stop, and, copies_groups, left_behind, partition_count, pause_since, require_normal_mode,
-    topic_names,
+    Pair, Stop, copies_groups, left_behind, partition_count, pause_since, require_normal_mode, topic_names,
 };
 use crate::mirror::preflight::health::copy_is_healthy;
 use crate::mirror::preflight::survey::{mirrored_topics, require_open_source};
 use crate::mirror::preflight::{acls, configs, earlier};
 use crate::mirror::results::tell;
-use crate::session::Session;
-use crate::{interrupt, words};
 
 const STILL_FOR: Duration = Duration::from_secs(5);
 

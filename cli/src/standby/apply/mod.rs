@@ -13,12 +13,18 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::admin::observe::Observer;
+use cli_support::failure::{Failure, and};
+use cli_support::session::Session;
+use cli_support::site::Site;
+use cli_support::terminal::{Consent, Progress, is_attended};
+use cli_support::{interrupt, output};
 use common::client::QUICK;
 use common::security::acl::{Acl, Operation, Resource};
+use common::words::{count, quoted};
 use kagami_mirror::reason::ReasonCode;
-use kagami_report::status::Status;
 use kagami_report::status::finding::Severity;
-use kagami_report::status::report;
+use kagami_report::status::{Status, report};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -30,13 +36,7 @@ use super::kafka::broker_config;
 use super::keys::{Keys, Renew};
 use super::nodes::{self, Node, Role};
 use super::{changes, configs, helm, render};
-use crate::failure::{Failure, and};
-use crate::session::Session;
-use crate::site::Site;
-use crate::status::observe::Observer;
-use crate::terminal::{Consent, Progress, is_attended};
-use crate::words::{count, quoted};
-use crate::{acl, interrupt, output, status};
+use crate::{acl, status};
 
 const PAUSE: Duration = Duration::from_millis(500);
 /// For a cluster's answer, and for the check of a machine.

@@ -1,5 +1,6 @@
 //! PURE: what the nodes need, in which order, and when a restart is safe.
 
+use common::words::{count, some_of};
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::mirror::{Kind, MirrorStatus};
 use kagami_report::status::report::{self, ClusterReport};
@@ -9,7 +10,6 @@ use protocol::mirror::synchronous::SyncMode;
 use serde::Deserialize;
 
 use crate::standby::nodes::{Node, Role};
-use crate::words::{count, some_of};
 
 /// What `install.sh --check` reports.
 #[derive(Clone, Default, Deserialize)]

@@ -3,11 +3,11 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use cli_support::failure::Failure;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::failure::Failure;
 use crate::standby::changes::Plan;
 use crate::standby::configs::PACKAGE;
 use crate::standby::nodes::{Node, is_loopback};

@@ -3,22 +3,22 @@
 
 use std::path::{Path, PathBuf};
 
+use cli_support::admin::metadata::cluster_id;
+use cli_support::dry_run;
+use cli_support::failure::Failure;
+use cli_support::files::{properties_text, write_private};
+use cli_support::site::Site;
 use common::config::Properties;
-use common::config::client_file::PROTOCOL;
+use common::config::client_file::{BOOTSTRAP_SERVERS, PROTOCOL};
 use common::security::is_secret_key;
 use common::security::sasl::{Credentials, Jaas, Mechanism, ScramHash, fresh_nonce};
 
 use super::Task;
 use super::client_files::ClientFiles;
-use crate::admin::metadata::cluster_id;
-use crate::command_config::BOOTSTRAP_SERVERS;
-use crate::failure::Failure;
-use crate::site::Site;
+use crate::standby::changes;
 use crate::standby::file::Standby;
-use crate::standby::folder::write_private;
 use crate::standby::kafka::{ANONYMOUS, Entrance, Kafka, Settings, user_of};
-use crate::standby::{changes, configs};
-use crate::{dry_run, user};
+use crate::user;
 
 const IN_KEYS: &str = "mirror.properties";
 /// The first line of a file tells that the command may replace it. This one also follows the administrator's file.
@@ -124,7 +124,7 @@ impl Account {
         settings.insert(BOOTSTRAP_SERVERS.to_owned(), kafka.session.site().bootstrap());
         let keys: Properties = settings.iter().collect();
         let site = Site::unwritten(source, path.to_owned(), &keys)?;
-        Ok(Account::new(user, path, settings, site, configs::text(GENERATED, &keys)))
+        Ok(Account::new(user, path, settings, site, properties_text(GENERATED, &keys)))
     }
 
     async fn generate(task: &Task, kafka: &mut Kafka, path: &Path) -> Result<Account, Failure> {
@@ -209,7 +209,8 @@ impl Account {
             }
         }
         // The copy names no other file, so it works on any machine.
-        let text = if may_replace(&text) { text } else { configs::text(COPIED, &settings.iter().collect()) };
+        let text =
+            if may_replace(&text) { text } else { properties_text(COPIED, &settings.iter().collect()) };
         Ok(Some(Account::new(user, path, settings, site, text)))
     }
 
@@ -304,7 +305,7 @@ pub async fn require_administrator(kafka: &mut Kafka) -> Result<(), Failure> {
     dry_run::require_alter(&mut kafka.session, false)
         .await
         .map(drop)
-        .map_err(|why| crate::failure::and(why, advice))
+        .map_err(|why| cli_support::failure::and(why, advice))
 }
 
 fn refusal(why: &str, advice: &str) -> Failure {

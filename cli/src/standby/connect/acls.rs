@@ -3,6 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cli_support::admin::metadata::metadata;
+use cli_support::admin::settling::Settling;
+use cli_support::admin::text;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
 use common::client::QUICK;
 use common::security::acl::{Acl, CLUSTER_NAME, Filter, Operation, ResourceType, wire};
 use kagami_mirror::compatibility::access::admission::Admission;
@@ -11,11 +16,6 @@ use protocol::{ApiKey, ErrorCode};
 
 use super::grants::{Wanted, without_first_acls, without_last_acls};
 use crate::acl;
-use crate::admin::metadata::metadata;
-use crate::admin::settling::Settling;
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::session::Session;
 use crate::standby::kafka::Kafka;
 
 /// It explains a denial in Kafka's audit log.

@@ -6,9 +6,10 @@
 
 use std::path::{Path, PathBuf};
 
+use cli_support::failure::Failure;
+use cli_support::site::Site;
+
 use super::account::{is_same_client, may_replace, user_in_acls};
-use crate::failure::Failure;
-use crate::site::Site;
 use crate::standby::changes;
 use crate::standby::file::Standby;
 use crate::standby::folder::site_path;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns, expressions};
 use common::names::{OFFSETS_TOPIC, is_brokers_own, is_valid_topic_name};
 use common::security::acl::{Acl, Operation, Pattern, Permission, Resource, ResourceType, WILDCARD};
+use common::words;
 
 use super::scope::{Fit, Scope, fits};
 use crate::standby::file::Grant;
-use crate::words;
 
 /// Each ACL, with the word of `allow` that asks for it.
 pub type Wanted = BTreeMap<Acl, Grant>;

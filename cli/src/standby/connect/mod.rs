@@ -17,6 +17,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::admin::metadata::brokers;
+use cli_support::failure::{Failure, and};
+use cli_support::session::Session;
+use cli_support::site::Site;
+use cli_support::terminal::Consent;
+use cli_support::{dry_run, first_users, output};
+use common::words;
 use protocol::mirror::credentials::{ImportOutcome, StoredCredential};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -28,15 +35,8 @@ use self::standing::Standing;
 use super::file::Standby;
 use super::folder::Folder;
 use super::kafka::Kafka;
-use crate::admin::metadata::brokers;
-use crate::failure::{Failure, and};
 use crate::mirror::apply::{self, Overrides};
-use crate::session::Session;
-use crate::site::Site;
-use crate::storage::first_users;
-use crate::terminal::Consent;
 use crate::user::import;
-use crate::{dry_run, output, words};
 
 const PAUSE: Duration = Duration::from_millis(250);
 /// After a failover, Kafka is probably down.
@@ -340,7 +340,7 @@ async fn carry_out(
         let wishes = mirrors.map(|(name, entry)| entry.wish_with(name, configs.clone()));
         let mut wishes = wishes.collect::<Result<Vec<_>, _>>()?;
         for wish in &mut wishes {
-            plan.add_what_kafka_hides(wish, here).await?;
+            plan.add_what_kafka_hides(wish);
         }
         apply::follow(here, wishes, task.overrides, task.consent.yes).await?;
     }

@@ -2,8 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cli_support::admin::metadata::topic_names_at;
+use cli_support::failure::{Failure, and};
+use cli_support::mirror::wish::Wish;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::stakes::{AtStake, Stakes};
 use common::config::mirror::acls::SOURCE_ALLOWS_EVERYONE;
 use common::config::mirror::users::{is_copied, is_excluded};
+use common::words::{self, some_of};
 use protocol::mirror::credentials::{ImportOutcome, StoredCredential};
 use serde_json::{Value, json};
 
@@ -13,19 +20,11 @@ use super::grants::{self, Coverage};
 use super::standing::Standing;
 use super::topics::{self, Doubt};
 use super::{Task, strimzi};
-use crate::admin::metadata::topic_names_at;
-use crate::admin::operation::has_level;
-use crate::failure::{Failure, and};
 use crate::mirror::apply;
 use crate::mirror::apply::file::Entry;
-use crate::mirror::wish::Wish;
-use crate::session::Session;
-use crate::stakes::{AtStake, Stakes};
 use crate::standby::file::Grant;
 use crate::standby::kafka::{Kafka, Settings, user_of};
 use crate::user::{self, import};
-use crate::words::some_of;
-use crate::{output, words};
 
 pub type Row = [String; 3];
 
@@ -337,8 +336,8 @@ impl<'a> Plan<'a> {
             self.task.standby.mirrors.iter().filter(|(name, _)| !self.standing.moved.contains(*name))
         {
             let mut wish = entry.wish_with(name, self.account.settings.clone())?;
-            if let Some(here) = &mut here {
-                self.add_what_kafka_hides(&mut wish, here).await?;
+            if here.is_some() {
+                self.add_what_kafka_hides(&mut wish);
             }
             let doubts = topics::doubts(&wish, &self.configs, &self.standing, &kafka.topic_names().collect());
             let steps = match &mut here {
@@ -362,12 +361,11 @@ impl<'a> Plan<'a> {
     }
 
     /// The readiness check needs what only this command can find out about Kafka. A value in the file wins.
-    pub async fn add_what_kafka_hides(&self, wish: &mut Wish, here: &mut Session) -> Result<(), Failure> {
+    pub fn add_what_kafka_hides(&self, wish: &mut Wish) {
         let AclPlan { is_open, is_closed, .. } = self.acls;
-        if (is_open || is_closed) && has_level(here, SOURCE_ALLOWS_EVERYONE_LEVEL).await? {
+        if is_open || is_closed {
             wish.configs.entry(SOURCE_ALLOWS_EVERYONE.to_owned()).or_insert_with(|| is_open.to_string());
         }
-        Ok(())
     }
 
     pub fn changes_mirrors(&self) -> bool {

@@ -3,14 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cli_support::admin::gather::describe_all;
+use cli_support::admin::operation;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use kagami_mirror::topics::partitions::DescribedPartition;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::operations::{Kind, State};
 
-use crate::admin::gather::{DescribedPartition, describe_all};
-use crate::admin::operation;
-use crate::failure::Failure;
 use crate::mirror::apply::is_retired;
-use crate::session::Session;
 use crate::standby::file::Standby;
 
 pub struct ExistingMirror {

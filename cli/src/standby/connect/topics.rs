@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cli_support::mirror::selection::Selection;
+use cli_support::mirror::wish::Wish;
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns};
 use common::names::is_valid_topic_name;
+use common::words::some_of;
 
 use super::standing::Standing;
-use crate::mirror::selection::Selection;
-use crate::mirror::wish::Wish;
 use crate::standby::kafka::Settings;
-use crate::words::some_of;
 
 pub enum Doubt {
     Mistake(String),

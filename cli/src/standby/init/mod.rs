@@ -15,9 +15,13 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::mirror::selection::Selection;
+use cli_support::{dry_run, output, terminal};
 use common::config::mirror::acls::SOURCE_SUPER_USERS;
 use common::config::mirror::topics::StandingPatterns;
 use common::config::mirror::validate_mirror_config;
+use common::words;
 use kagami_mirror::compatibility::source_check::left_out;
 use serde_json::json;
 
@@ -25,9 +29,6 @@ use self::survey::Survey;
 use self::text::{Choices, Learned};
 use super::file::Standby;
 use super::kafka::{Kafka, user_of};
-use crate::failure::Failure;
-use crate::mirror::Selection;
-use crate::{dry_run, output, terminal, words};
 
 #[derive(Args)]
 #[command(after_help = examples!(

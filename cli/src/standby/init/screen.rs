@@ -1,10 +1,11 @@
 //! What `init` tells about Kafka, and about the standby that it needs.
 
+use cli_support::output;
+use common::words;
 use serde_json::{Value, json};
 
 use super::sizing::{HOUR_SECONDS, Topic, Total};
 use super::survey::Survey;
-use crate::{output, words};
 
 const LISTED_TOPICS: usize = 20;
 

@@ -89,8 +89,8 @@ impl Total {
     pub fn text(self) -> String {
         match (self.has_unknown, self.known_bytes) {
             (true, 0) => "unknown".to_owned(),
-            (true, bytes) => format!("at least {}", crate::words::bytes(bytes)),
-            (false, bytes) => crate::words::bytes(bytes),
+            (true, bytes) => format!("at least {}", common::words::bytes(bytes)),
+            (false, bytes) => common::words::bytes(bytes),
         }
     }
 }

@@ -3,12 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cli_support::admin::observe::now_ms;
+use cli_support::admin::offsets::{EARLIEST, LATEST, offsets};
+use cli_support::admin::text;
+use cli_support::admin::topic_configs::TOPICS_IN_A_REQUEST;
+use cli_support::failure::Failure;
 use common::config::tiering::REMOTE_STORAGE_ENABLE;
 use common::config::topic::copying::DescribedTopic;
 use common::config::topic::validate_topic_config;
 use common::config::{ConfigSource, Properties};
 use common::metadata::record::ConfigResourceType;
 use common::security::sasl::Mechanism;
+use common::words::some_of;
 use kagami_mirror::compatibility::access::admission::Admission;
 use kagami_mirror::compatibility::access::mechanisms::mechanisms_for_clients;
 use kagami_mirror::compatibility::older_clients::unserved;
@@ -24,14 +30,8 @@ use super::listeners::Connections;
 use super::proposal::Proposal;
 use super::settings::{self, Configs};
 use super::sizing::{HOUR_SECONDS, Log, Topic};
-use crate::admin::offsets::{EARLIEST, LATEST, offsets};
-use crate::admin::text;
-use crate::failure::Failure;
 use crate::standby::file::Standby;
 use crate::standby::kafka::{Entrance, Kafka};
-use crate::status::observe::now_ms;
-use crate::topic::configs::TOPICS_IN_A_REQUEST;
-use crate::words::some_of;
 
 const PATIENCE: Duration = Duration::from_secs(15);
 

@@ -1,6 +1,6 @@
 //! `--since` and `--until` of `kagami revert`.
 
-use cli::window_bound::Bound;
+use cli_support::window_bound::Bound;
 
 use crate::fuzz::{Target, Trail, bound};
 
