@@ -264,7 +264,7 @@ impl BrokerServer {
             peers.clone(),
             Arc::new(SystemClock::new()),
         );
-        let cleaning = Cleaning::start(&logs.manager, &dynamic_config, &applied, &metrics);
+        let cleaning = Cleaning::start(&logs.manager, &dynamic_config, &metrics);
 
         let (caught_up_sender, caught_up) = watch::channel(false);
         let certificates =

@@ -13,7 +13,7 @@ use common::process::telemetry::Metrics;
 use tracing::error;
 
 use broker_log::{CleanerSettings, LogCleaner, LogManager};
-use broker_metadata::{DynamicBrokerConfig, MetadataCache};
+use broker_metadata::DynamicBrokerConfig;
 
 /// Kafka's default of `log.cleaner.io.buffer.load.factor`.
 const DEDUPE_LOAD_FACTOR: f64 = 0.9;
@@ -25,12 +25,7 @@ pub struct Cleaning {
 }
 
 impl Cleaning {
-    pub fn start(
-        logs: &Arc<LogManager>,
-        config: &Arc<DynamicBrokerConfig>,
-        metadata: &Arc<MetadataCache>,
-        metrics: &Metrics,
-    ) -> Cleaning {
+    pub fn start(logs: &Arc<LogManager>, config: &Arc<DynamicBrokerConfig>, metrics: &Metrics) -> Cleaning {
         let now = config.current();
         let cleaner = Arc::new(LogCleaner::new(logs.clone(), settings(&now)));
         let counted = cleaner.metrics().clone();

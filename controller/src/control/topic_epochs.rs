@@ -26,7 +26,7 @@ pub(super) fn removal(topic: &TopicImage) -> impl Iterator<Item = MetadataRecord
 
 #[cfg(test)]
 mod tests {
-    use common::metadata::features::METADATA_FEATURE;
+
     use common::metadata::high_epochs::KEPT_HIGH_EPOCHS;
     use common::metadata::record::PartitionRegistration;
     use common::metadata::snapshot;

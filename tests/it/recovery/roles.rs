@@ -57,11 +57,6 @@ pub(super) async fn await_role(stage: &Stage, site: &str, role: &str) -> Result<
     Ok((code, status))
 }
 
-async fn switch_over(stage: &Stage) -> Result<()> {
-    stage.sites.run_until(&format!("{TO_BERLIN} --dry-run"), |told| told.code == 0).await?;
-    stage.sites.kagami(TO_BERLIN).await.map(drop)
-}
-
 #[tokio::test]
 async fn the_old_site_stays_closed_with_its_disks_with_older_disks_and_with_new_ones() -> Result<()> {
     let mut stage = Stage::small().await?;

@@ -18,7 +18,7 @@ use broker_tier::points::{Needed, needs_of, writing};
 use broker_tier::store::Store;
 use bytes::Bytes;
 use common::ids::*;
-use common::metadata::features::{METADATA_FEATURE, METADATA_LEVEL};
+use common::metadata::features::METADATA_LEVEL;
 use common::metadata::record::PartitionChange;
 use common::metadata::tier::TierChange;
 use common::metadata::{MetadataBatch, MetadataImage, MetadataRecord, codec, snapshot};

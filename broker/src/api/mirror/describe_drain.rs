@@ -101,7 +101,6 @@ fn rounds(call: &Call, broker: &BrokerContext, request: &DescribeDrainRequest) -
 
 #[cfg(test)]
 mod tests {
-    use common::metadata::features::METADATA_FEATURE;
 
     use super::*;
     use broker_coordinator::testing::{ME, image, topic_id};

@@ -7,7 +7,6 @@ use common::metadata::pushes::{PushStage, TopicPush};
 use common::metadata::snapshot;
 use kagami_mirror::reason::Refusal;
 use kagami_mirror::sides::role::asking;
-use protocol::ErrorCode;
 use protocol::mirror::StartMirrorOperationRequest;
 use protocol::mirror::borrowed::{BorrowAction, BorrowChange};
 use protocol::mirror::roles::RoleAction;

@@ -5,7 +5,6 @@ use common::metadata::features::{FLOOR_LEVEL, METADATA_FEATURE};
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::operations::{Kind, OperationTopic, Progress};
 use common::metadata::record::ConfigResourceType;
-use common::metadata::snapshot;
 use common::security::acl::Resource;
 use kagami_mirror::operation::switchover::{named, standings};
 use kagami_mirror::operation::{Next, Observed, next};

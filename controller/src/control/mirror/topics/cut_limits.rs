@@ -52,7 +52,7 @@ pub fn limits_of_topic(
 
 #[cfg(test)]
 mod tests {
-    use common::metadata::features::METADATA_FEATURE;
+
     use kagami_mirror::operation::loss::LossKind::*;
 
     use super::*;

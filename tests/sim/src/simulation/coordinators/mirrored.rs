@@ -5,7 +5,6 @@ use std::rc::Rc;
 
 use broker_groups::group::{GroupShard, answered};
 use common::ids::*;
-use common::metadata::features::METADATA_FEATURE;
 use common::metadata::record::{ConfigResource, ConfigResourceType, CutKind, MetadataRecord};
 use common::mirror_state::REMOVED_SUFFIX;
 use protocol::ErrorCode;

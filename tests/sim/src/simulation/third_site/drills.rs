@@ -79,8 +79,7 @@ pub(super) fn play(seed: &mut Seed) -> Result<(), Violation> {
                 let topic = image.topic(TOPIC).expect("berlin has the topic");
                 let waits =
                     are_records_withheld(&image, topic, 0) && !seed.is(Mutation::DrillOffsetsAreCopied);
-                let is_left =
-                    is_left_by_test(&image, topic, writer) && !seed.is(Mutation::TestOffsetsOutliveUndo);
+                let is_left = is_left_by_test(topic, writer) && !seed.is(Mutation::TestOffsetsOutliveUndo);
                 match writer {
                     OffsetWriter::Mirror => require(!is_left, GOES_ON, detail)?,
                     OffsetWriter::Client(_) => require(waits || is_left, NO_TEST_OFFSET, detail)?,

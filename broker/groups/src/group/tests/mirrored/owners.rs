@@ -1,6 +1,5 @@
 //! Whose group it is after a change of sides or of the coordinator, and offsets below the log start.
 
-use common::metadata::features::METADATA_FEATURE;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestTopics;
 use protocol::mirror::copied_offsets::{GoneAtSource, LogStart, SourceIsAhead, WantedStamps};
 
