@@ -1,6 +1,6 @@
-//! The pages on a failover, the failback to Kagami and the undo: their commands, against two real clusters. Each must
-//! print what the page says that it prints. What happens between the commands stands in the page too, as comments
-//! `<!-- step: ... -->` that readers do not see.
+//! The manual's sections on a failover, the failback to Kagami and the undo: their commands, against two real clusters.
+//! Each must print what the page says that it prints. What happens between the commands stands in the page too, as
+//! comments `<!-- step: ... -->` that readers do not see.
 
 use anyhow::{Context, Result, bail, ensure};
 use kagami_tests::group_offset::GroupOffset;
@@ -11,9 +11,13 @@ use regex::Regex;
 use crate::recovery::Stage;
 use crate::support::{Side, batch, values};
 
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/run/failover");
-/// Each page continues the example of the page before it.
-const PAGES: [&str; 3] = ["failover.md", "failback-kagami.md", "undo.md"];
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
+/// A page and a heading in it. Each section continues the example of the section before it.
+const SECTIONS: [(&str, &str); 3] = [
+    ("outage/fail-over.md", "Read the report"),
+    ("two-sites/switch.md", "Fail back"),
+    ("outage/drill.md", "Undo a failover"),
+];
 const TOPIC: &str = "orders";
 /// Times, durations and sizes.
 const VARIES: &str = r"([\d-]{10} )?[\d:]{8} UTC|after .* m?s\.$|\d+ bytes";
@@ -123,8 +127,10 @@ impl Sides {
 #[tokio::test]
 async fn the_page_on_failover_is_what_the_commands_do() -> Result<()> {
     let mut page = String::new();
-    for name in PAGES {
-        page += &std::fs::read_to_string(format!("{FOLDER}/{name}")).context(name)?;
+    for (name, heading) in SECTIONS {
+        let text = std::fs::read_to_string(format!("{FOLDER}/{name}")).context(name)?;
+        let (_, rest) = text.split_once(&format!("\n## {heading}\n")).context(heading)?;
+        page += rest.split_once("\n## ").map_or(rest, |(section, _)| section);
     }
     let entries = entries(&page);
     ensure!(entries.len() > 15, "the page has lost its commands: {entries:?}");

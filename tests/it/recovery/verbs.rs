@@ -165,7 +165,7 @@ async fn cases_14_31_old_scripts_work_json_fits_and_a_person_is_asked_before_rec
     stage.caught_up("orders", 0).await?;
     let refused = stage.berlin.client.produce("orders", 0, batch(&["x"])).await?.message.unwrap_or_default();
     assert!(refused.starts_with("orders is a read-only copy (mirror dr)."), "{refused}");
-    assert!(include_str!("../../../docs/use/read-only-topics.md").contains(&refused), "{refused}");
+    assert!(include_str!("../../../docs/outage/applications.md").contains(&refused), "{refused}");
 
     let configs = stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?;
     verbs_of_files(&stage).await?;
