@@ -1,4 +1,5 @@
-# A trial: Apache Kafka (paris), a Kagami standby (berlin), and SeaweedFS for its backup. See docs/run/containers.md.
+# A trial: Apache Kafka (paris), a Kagami standby (berlin), and SeaweedFS for its backup.
+# See docs/standby/containers.md.
 # First build the image, in the root of the source tree: docker build --file Containerfile --tag kagami .
 name: kagami-trial
 

@@ -145,7 +145,7 @@ the_pages_backup_survives_its_backlog_and_a_lost_volume() {
     docker() { podman "$1" --network "${COMPOSE_PROJECT_NAME}_default" --memory 256m --memory-swap 256m "${@:2}"; }
     local blocks
     # shellcheck disable=SC2016 # The backticks are Markdown.
-    mapfile -d '' -t blocks < <(sed -n '/^## A backup/,/^## /p' "$tree/docs/run/containers.md" |
+    mapfile -d '' -t blocks < <(sed -n '/^## A backup/,/^## /p' "$tree/docs/standby/containers.md" |
         sed -n '/^```sh/,/^```$/{/^```sh/d;s/^```$/\x00/;p}')
     local start=${blocks[0]} check=${blocks[1]} restore="${blocks[2]%$'\n'} --yes"
     if eval "$check"; then fail "the check accepts an empty store"; fi

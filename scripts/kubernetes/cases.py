@@ -17,7 +17,7 @@ from traffic import QUIET, TOPIC, Traffic, read_all
 from volumes import claim_folder
 from waiting import Failure, attempt, expect, run, stays, until
 
-MANUAL = Path(__file__).resolve().parents[2] / "docs/run/kubernetes.md"
+MANUAL = Path(__file__).resolve().parents[2] / "deploy/helm/kagami/README.md"
 # Longer than a stop takes that does not wait, and longer than an election.
 OBSERVATION_S = 20
 DNS_CACHE_S = 30

@@ -48,7 +48,7 @@ def get(kind: str, *selection: str) -> Any:
 
 def blocks_under(heading: str) -> list[str]:
     """The code blocks of a section of the manual's page."""
-    section = (TREE / "docs/run/kubernetes.md").read_text().split(f"# {heading}\n")[1].split("\n## ")[0]
+    section = (TREE / "docs/standby/containers.md").read_text().split(f"# {heading}\n")[1].split("\n## ")[0]
     return re.findall(r"(?ms)^```\w+\n(.*?)^```$", section)
 
 
@@ -118,7 +118,7 @@ def no_external_service_outlives_failed_upgrades() -> None:
 
 
 def the_pages_backup_survives_a_lost_volume() -> None:
-    manifest, install, lose_volume = blocks_under("Back up Kafka without the chart")
+    manifest, install, lose_volume = blocks_under("Back up Kafka on Kubernetes")
     manifest = re.sub(r"registry\.example\.org/kagami:\S+", "localhost/kagami:new", manifest)
     # Only the test starts a check, so that no scheduled Job leaves a pod behind.
     Path("backup.yaml").write_text(manifest.replace("  schedule:", "  suspend: true\n  schedule:"))
@@ -313,7 +313,7 @@ class Standby:
         until("berlin has all records", copied)
         self.kafka.kill()
 
-        request = blocks_under("The HTTP API")[1].replace("berlin/admin.pem", "berlin/keys/admin.pem")
+        request = blocks_under("The HTTP API")[0]
         operation = json.loads(shell(request))
         expect("id" in operation, f"the API answers {operation}")
         # Another controller reports on the operation, under its full name.

@@ -388,7 +388,7 @@ def check_tiering():
 
 def check_rebuild() -> None:
     """The manual's command gets as far as the store, which is a closed port of this process."""
-    manual = (TREE / "docs/run/kubernetes.md").read_text().replace("\\\n", "")
+    manual = (CHART / "README.md").read_text().replace("\\\n", "")
     (command,) = re.findall(r"-- (kagami storage format .*--rebuild-from.*)", manual)
     with socket.socket() as closed, tempfile.TemporaryDirectory() as folder:
         closed.bind(("127.0.0.1", 0))
@@ -411,7 +411,8 @@ def check_rebuild() -> None:
 
 def standby_example(table: str) -> str:
     """The manual's first example with this table."""
-    manual = (TREE / "docs/reference/standby-file.md").read_text()
+    pages = ("reference/standby-file.md", "standby/containers.md")
+    manual = "".join((TREE / "docs" / page).read_text() for page in pages)
     return next(block for block in re.findall(r"```toml\n(.*?)```", manual, re.DOTALL) if table in block)
 
 

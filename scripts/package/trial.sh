@@ -15,7 +15,7 @@ seq 100 | kcat -b 127.0.0.1:9092 -P -t orders
 docker stop trial
 
 # shellcheck disable=SC2016 # The backticks are Markdown.
-commands=$(sed -n '/^## A standby/,/^## /p' docs/run/containers.md | sed -n '/^```sh/,/^```$/{/^```/!p}')
+commands=$(sed -n '/^## A standby/,/^## /p' docs/standby/containers.md | sed -n '/^```sh/,/^```$/{/^```/!p}')
 [[ $commands == *"mirror failover"* ]]
 eval "$commands"
 

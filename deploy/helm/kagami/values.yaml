@@ -1,4 +1,4 @@
-# docs/run/kubernetes.md explains these values. Secrets are only named here: create them before you install.
+# README.md has examples of these values. Secrets are only named here: create them before you install.
 # A key without a value keeps its default. Only in `resources` and `labels` does it remove the default.
 
 # Required. Make it once with `kagami storage random-uuid`, and never change it.
@@ -155,7 +155,7 @@ tiering:
   kmsKeyId: ""
   # Tier each new topic and each new copy, unless it is compacted. Existing topics stay as they are.
   newTopics: false
-  # Only while you rebuild a lost cluster from the bucket (docs/run/kubernetes.md). Empty controllers do not start a
+  # Only while you rebuild a lost cluster from the bucket (see README.md). Empty controllers do not start a
   # new cluster. The controllers get the store's keys, and mirrors.file is not applied.
   rebuild: false
 

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2034,SC2317,SC2329 # The page and the scenario's setups use these variables and functions.
-# The commands of docs/run/standby.md on six machines. The scenario `standby-page` also compares their output, and runs
-# the optional trial, which needs no machine.
+# The commands of docs/standby/set-up.md on six machines. The scenario `standby-page` also compares their output, and
+# runs the optional trial, which needs no machine.
 
 begin ipv4 "$PACKAGE"
 new_machines "$PACKAGE" c1 c2 c3 b1 b2 b3
@@ -45,7 +45,7 @@ awk '/^## / { is_skipped = /Optional/; if (!is_skipped) print "step \"" substr($
     /^```/ { runs = /^```sh$/; next }
     is_skipped { next }
     runs { print }
-    sub(/^<!-- test: /, "") { sub(/ -->$/, ""); print }' "$SCRIPTS/../docs/run/standby.md" |
+    sub(/^<!-- test: /, "") { sub(/ -->$/, ""); print }' "$SCRIPTS/../docs/standby/set-up.md" |
     sed 's|https://store|http://store|; s|^cat berlin.toml$|hasten_backup|' >"$WORK/standby.md"
 grep -q '^kagami mirror switchover' "$WORK/standby.md"
 # shellcheck source=/dev/null

@@ -1,4 +1,4 @@
-//! docs/run/mirror/from-mirrormaker.md, with MirrorMaker 2 between two Kafka clusters.
+//! docs/standby/change-and-upgrade.md, with MirrorMaker 2 between two Kafka clusters.
 
 use anyhow::Result;
 
@@ -23,5 +23,5 @@ pub async fn run() -> Result<()> {
     let sites =
         [("paris", paris.bootstrap()), ("madrid", madrid.bootstrap()), ("berlin", berlin.bootstrap())];
     let addresses = sites.map(|(name, address)| (format!("{name}:9092"), address)).into();
-    Page { path: "run/mirror/from-mirrormaker.md", setup, addresses }.run().await
+    Page { path: "standby/change-and-upgrade.md", setup, addresses }.run().await
 }

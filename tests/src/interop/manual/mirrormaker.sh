@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What docs/run/mirror/from-mirrormaker.md expects its reader to have.
+# What docs/standby/change-and-upgrade.md expects its reader to have.
 # mirrormaker.rs sets PARIS, MADRID, BERLIN and KAFKA_TOOL.
 
 export KAGAMI_CLUSTERS=$PWD

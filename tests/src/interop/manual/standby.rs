@@ -14,15 +14,11 @@ const SETUPS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/interop/manual/st
 const SCRAM: &str = "SCRAM-SHA-512";
 
 pub async fn from_one_file() -> Result<()> {
-    run("run/standby.md", "one-file.sh").await
-}
-
-pub async fn by_hand() -> Result<()> {
-    run("reference/standby-by-hand.md", "by-hand.sh").await
+    run("standby/set-up.md", "one-file.sh").await
 }
 
 pub async fn over_http() -> Result<()> {
-    run("run/failover/automation.md", "automation.sh").await
+    run("reference/http-api.md", "automation.sh").await
 }
 
 async fn run(path: &'static str, own_setup: &str) -> Result<()> {

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What docs/run/standby.md expects its reader to have, and the checks of its claims.
+# What docs/standby/set-up.md expects its reader to have, and the checks of its claims.
 
 "$SCRIPTS/kafka/kafka-tool.sh" configs --bootstrap-server "$KAFKA" --command-config kafka-admin.properties \
     --alter --user shop --add-config producer_byte_rate=7654321 >>application.log
@@ -14,7 +14,7 @@ stop_trial() {
 check_size() {
     local commands
     commands=$(awk '/test: check_size/ { exit } /^```/ { runs = /sh$/; next } runs && !/\\$/' \
-        "$SCRIPTS/../docs/run/standby.md" | wc -l)
+        "$SCRIPTS/../docs/standby/set-up.md" | wc -l)
     ((commands > 0 && commands <= 8))
     (($(grep -cv '^#\|^$' berlin.toml) <= 25))
 }
