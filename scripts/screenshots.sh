@@ -15,5 +15,5 @@ if [ ! -f "$picture" ]; then
     echo "screenshots.sh: $picture is missing. Use an interop that was built in this source tree." >&2
     exit 1
 fi
-cp "$picture" docs/run/console.png
-echo "Wrote docs/run/console.png."
+cp "$picture" docs/standby/console.png
+echo "Wrote docs/standby/console.png."

@@ -156,7 +156,7 @@ fn case_37_each_alert_has_two_tests_a_runbook_and_a_row() {
     let alerts = found(r"- alert: (\w+)", &rules);
     assert_eq!(alerts, found(r"alertname: (\w+)\s+exp_alerts:\s+- ", &tests), "cases that fire");
     assert_eq!(alerts, found(r"alertname: (\w+)\s+exp_alerts: \[\]", &tests), "cases that stay quiet");
-    assert_eq!(alerts, found(r"\| `(Kagami\w+)`", &read("docs/reference/monitoring.md")));
+    assert_eq!(alerts, found(r"\| `(Kagami\w+)`", &read("docs/standby/monitor.md")));
     assert_eq!(alerts.len(), rules.matches(" runbook: ").count());
     for runbook in found(r" runbook: (\S+)", &rules) {
         assert!(root().join(format!("docs/runbooks/{runbook}.md")).is_file(), "no runbook {runbook}");

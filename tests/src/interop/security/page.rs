@@ -1,4 +1,4 @@
-//! docs/run/security/secure.md as it is written.
+//! docs/cluster/security.md as it is written.
 
 use anyhow::Result;
 
@@ -7,5 +7,5 @@ use crate::ports;
 
 pub async fn run() -> Result<()> {
     let addresses = vec![("127.0.0.1".to_owned(), ports::cluster_host())];
-    Page { path: "run/security/secure.md", addresses, ..Page::default() }.run().await
+    Page { path: "cluster/security.md", addresses, ..Page::default() }.run().await
 }
