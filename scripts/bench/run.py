@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Reproduces the figures of docs/benchmarks.md. README.md beside this file tells how."""
+"""Reproduces the figures of docs/reference/benchmarks.md. README.md beside this file tells how."""
 import argparse
 import contextlib
 import ctypes
@@ -55,7 +55,7 @@ class Part:
     goal: str = ""
     # With --beside: the builds take turns run by run, or each has its own set-up, or the other build is left out.
     builds: Literal["in turn", "each", "one"] = "each"
-    # Whether docs/benchmarks.md shows a peer, if the part has one.
+    # Whether docs/reference/benchmarks.md shows a peer, if the part has one.
     shows_peer: bool = True
     needs_scenarios: bool = False
 
@@ -174,7 +174,7 @@ GROUPS = {
 }
 PARTS = {part.name: part for group in GROUPS.values() for part in group}
 GROUPS["lost-node"] = [PARTS["lost-controller"], PARTS["lost-broker"]]
-# What docs/benchmarks.md shows, in its order. The other parts serve whoever works on Kagami's speed.
+# What docs/reference/benchmarks.md shows, in its order. The other parts serve whoever works on Kagami's speed.
 GROUPS["page"] = [PARTS[name] for name in (
     "first-copy", "first-copy-zstd", "lag", "copy-loopback", "copy-distant", "idle", "partitions-50000", "outage-1000",
     "outage-10000", "witness-killed", "witness-frozen", "switchover", "failback", "clients", "push", "kafka-pause",
@@ -195,7 +195,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--runs", type=int, metavar="N", help="of each measurement (default: see below)")
     parser.add_argument("--beside", type=Path, metavar="OLD_BIN", help="also measure the programs in this folder")
     parser.add_argument("--peers", choices=["none", "page", "all"], default="page",
-                        help="where to measure Kafka, MirrorMaker 2 and curl too (default: as docs/benchmarks.md does)")
+                        help="where to measure Kafka, MirrorMaker 2 and curl too (default: as the manual does)")
     parser.add_argument("--small", action="store_true", help="tiny sizes and one run: only shows that the parts work")
     parser.add_argument("--restore-mb", type=int, default=4000, metavar="MB",
                         help="the size of the topic in backup-restore (default: %(default)s)")

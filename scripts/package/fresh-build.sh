@@ -31,8 +31,8 @@ work=$2 toolchain=$3 registry=$4
 # shellcheck disable=SC2016 # The backticks are Markdown.
 {
     first_command=$(sed -n '/^```sh$/{n;s/ *#.*//p;q}' README.md)
-    manual_packages=$(sed -n '/^## Make the package$/,/^```/p' docs/run/install.md | grep -oE '`[a-z0-9.+-]+`' |
-        tr -d '`' | xargs) || refuse 'docs/run/install.md names no package under "Make the package"'
+    manual_packages=$(sed -n '/^## Make the package$/,/^```/p' docs/start/install.md | grep -oE '`[a-z0-9.+-]+`' |
+        tr -d '`' | xargs) || refuse 'docs/start/install.md names no package under "Make the package"'
 }
 [[ $first_command == "cargo "* ]] || refuse "the README's first command is \"$first_command\", which builds nothing"
 rust_image=$(sed -n 's/^FROM \(.*\) AS build$/\1/p' Containerfile)

@@ -8,7 +8,7 @@ exec </dev/null
 # A trial of the user keeps its volumes.
 export COMPOSE_PROJECT_NAME=kagami-check
 
-eval "$(grep '^docker run .* kagami dev' docs/run/install.md)"
+eval "$(grep '^docker run .* kagami dev' docs/start/install.md)"
 timeout 60 sh -c 'until kcat -b 127.0.0.1:9092 -L >/dev/null 2>&1; do sleep 1; done'
 seq 100 | kcat -b 127.0.0.1:9092 -P -t orders
 [ "$(kcat -b 127.0.0.1:9092 -G billing -X auto.offset.reset=earliest -q -c 100 orders)" = "$(seq 100)" ]

@@ -1,4 +1,4 @@
-//! docs/tutorial.md, with free ports.
+//! docs/start/tutorial.md, with free ports.
 
 use anyhow::Result;
 use common::network::ports::unused_ports;
@@ -12,5 +12,5 @@ pub async fn run() -> Result<()> {
         addresses
             .extend([":", "--port "].map(|before| (format!("{before}{port}"), format!("{before}{free}"))));
     }
-    Page { path: "tutorial.md", addresses, ..Page::default() }.run().await
+    Page { path: "start/tutorial.md", addresses, ..Page::default() }.run().await
 }

@@ -1,4 +1,4 @@
-//! Types the README's example on a terminal: a topic of Kafka goes over to Kagami, and comes home.
+//! Types the tutorial's last example on a terminal: a topic of Kafka goes over to Kagami, and comes home.
 
 use std::path::Path;
 
@@ -16,6 +16,7 @@ use crate::process::Outcome;
 use crate::sites::Sites;
 use crate::transactional::{Producer, Version, batch_of, read_to_end};
 
+const PAGE: &str = "../docs/start/tutorial.md";
 const HEADING: &str = "## Mirror your own Kafka";
 const QUESTION: &str = "to go on (";
 
@@ -97,8 +98,8 @@ pub async fn run() -> Result<()> {
 
 /// The arguments of each `kagami` in the first block of commands below the heading.
 fn example() -> Result<Vec<String>> {
-    let readme = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md"))?;
-    let lines = readme.split_once(HEADING).context(HEADING)?.1.lines();
+    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE))?;
+    let lines = page.split_once(HEADING).context(HEADING)?.1.lines();
     let is_code = |line: &&str| line.starts_with("    ");
     let block = lines.skip_while(|line| !is_code(line)).take_while(|line| is_code(line) || line.is_empty());
     let commands = block.filter_map(|line| line.split(['#', '&']).next()?.split_once("kagami "));
