@@ -71,7 +71,7 @@ impl Site {
         [1, 101].into_iter().try_for_each(|node| self.side.kill(node))
     }
 
-    /// The steps of docs/run/backup/backup.md.
+    /// The steps of docs/cluster/tiering.md.
     async fn lose_all_disks_and_restore(&mut self, keys: &[(&str, &str)]) -> Result<()> {
         self.kill()?;
         self.side.cluster.wipe(1)?;

@@ -442,7 +442,7 @@ async fn a_sweep_that_has_met_another_history_goes_on_after_a_restore_and_an_ado
     await_log(&side, "another metadata history").await?;
     side.delete_records(TOPIC, 0, 80).await?;
 
-    // The steps of docs/run/backup/restore.md, beside the running broker.
+    // The steps of docs/cluster/tiering.md, beside the running broker.
     let files = tempfile::tempdir()?;
     let [backup, of_broker] = ["backup", "broker"].map(|name| files.path().join(name).display().to_string());
     side.kagami(&["quorum", "backup", "--bootstrap-server", &side.bootstrap(), "--to", &backup]).await?;

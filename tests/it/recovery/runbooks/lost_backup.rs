@@ -1,4 +1,4 @@
-//! The steps of the runbook for a backup machine that has lost its disk.
+//! The steps of the runbook for a tiered standby that has lost its disk.
 
 use std::time::Duration;
 

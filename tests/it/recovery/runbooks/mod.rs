@@ -116,6 +116,7 @@ impl Operator {
         let line = line
             .replace("--max-age 15m", "--max-age 10s")
             .replace("--for 15m", "--for 1s")
+            .replace(" STORE", " /etc/kagami/broker.properties")
             .replace("berlin-1.example.org", cluster.host());
         let paths = [
             ("/etc/kagami/controller.properties", cluster.properties(node).to_owned()),
