@@ -326,7 +326,7 @@ apis! {
 mod tests {
     use super::*;
 
-    /// The table of docs/reference/protocol.md.
+    /// The table of docs/reference/differences.md.
     fn documentation() -> String {
         let mut out =
             String::from("| Key | API | Versions | Broker | Controller |\n| --- | --- | --- | --- | --- |\n");
@@ -356,10 +356,10 @@ mod tests {
 
     #[test]
     fn documentation_is_this_table() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/protocol.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/differences.md");
         let document = std::fs::read_to_string(path).unwrap();
         let table = documentation();
-        assert!(document.contains(&table), "docs/reference/protocol.md should hold:\n{table}");
+        assert!(document.contains(&table), "docs/reference/differences.md should hold:\n{table}");
     }
 
     #[test]

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# chaos-page.sh PACKAGE CHAOS_PACKAGE: runs the commands of docs/test-it-yourself.md in a fresh Debian 12, as an
+# chaos-page.sh PACKAGE CHAOS_PACKAGE: runs the commands of docs/two-sites/chaos.md in a fresh Debian 12, as an
 # ordinary user who has a broker running. Needs root, and what scripts/setup.sh installs.
 set -euo pipefail
 self=$(realpath "${BASH_SOURCE[0]}")
@@ -33,7 +33,7 @@ as_anna() { chroot --userspec anna:anna root env --chdir /home/anna HOME=/home/a
 if as_anna sh -c 'command -v python3 || command -v cargo'; then refuse "this Debian is not fresh"; fi
 
 # shellcheck disable=SC2016 # The backticks are Markdown.
-mapfile -t commands < <(sed -n '/^```sh$/,/^```$/{/^```/!p}' "${self%/*}/../../docs/test-it-yourself.md")
+mapfile -t commands < <(sed -n '/^```sh$/,/^```$/{/^```/!p}' "${self%/*}/../../docs/two-sites/chaos.md")
 [ "${#commands[@]}" -ge 4 ] || refuse "the page lacks the installation, or one of the three tests"
 echo "== ${commands[0]}"
 as_anna sh -c "yes | ${commands[0]}" >apt.log 2>&1 || { cat apt.log >&2 && exit 1; }

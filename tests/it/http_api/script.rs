@@ -94,10 +94,3 @@ async fn a_frozen_first_controller_costs_the_script_one_probe() -> Result<()> {
     ensure!(told.code == 0 && told.errors.matches("timed out after 2").count() == 1, "{told:?}");
     berlin.write(TOPIC, 0, batch(&["in berlin"])).await.map(drop)
 }
-
-#[test]
-fn the_manual_shows_the_script() -> Result<()> {
-    let read = |path| std::fs::read_to_string(root().join(path));
-    ensure!(read("docs/reference/http-api.md")?.contains(&read(SCRIPT)?), "copy {SCRIPT} into the page");
-    Ok(())
-}

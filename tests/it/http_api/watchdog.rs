@@ -41,10 +41,3 @@ async fn the_script_fails_over_only_after_two_places_have_lost_the_source_and_it
     berlin.get_until("/v1/mirrors/dr", |dr| dr["reasons"].to_string().contains("fence_due")).await?;
     expect(3, "no unreachable source", &paris, api, "false").await
 }
-
-#[test]
-fn the_manual_shows_the_script() -> Result<()> {
-    let read = |path| std::fs::read_to_string(root().join(path));
-    ensure!(read("docs/run/failover/witness.md")?.contains(&read(SCRIPT)?), "copy {SCRIPT} into the page");
-    Ok(())
-}

@@ -20,7 +20,7 @@ fn has_line(output: &str, shown: &str) -> bool {
 
 #[tokio::test]
 async fn the_page_on_the_witness_is_what_the_commands_do() -> Result<()> {
-    let entries = entries(&std::fs::read_to_string(root().join("docs/run/failover/witness.md"))?);
+    let entries = entries(&std::fs::read_to_string(root().join("docs/two-sites/rpo-0.md"))?);
     ensure!(entries.len() >= 5, "the page has lost its commands: {entries:?}");
     let (mut stage, _witness) = start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
     stage.mirror(&[(ORDERS, 1)]).await?;

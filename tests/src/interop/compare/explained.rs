@@ -1,10 +1,10 @@
-//! The differences that are meant: a table of docs/reference/protocol.md.
+//! The differences that are meant: a table of docs/reference/differences.md.
 
 use anyhow::{Context, Result, ensure};
 use regex::Regex;
 
 /// Read when it is needed: a new row needs no new program.
-const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/protocol.md");
+const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/differences.md");
 const HEAD: &str = "| Request | Case | Field | Why |";
 
 /// Where a difference is expected. Each cell is a regular expression for the whole text.
@@ -20,7 +20,7 @@ impl Explained {
         let document = std::fs::read_to_string(DOCUMENT).context(DOCUMENT)?;
         let rows = document.lines().skip_while(|line| *line != HEAD).skip(2);
         let rows: Vec<_> = rows.take_while(|line| line.starts_with('|')).collect();
-        ensure!(!rows.is_empty(), "docs/reference/protocol.md has no table with the head {HEAD}");
+        ensure!(!rows.is_empty(), "docs/reference/differences.md has no table with the head {HEAD}");
         rows.into_iter().map(Explained::read).collect()
     }
 

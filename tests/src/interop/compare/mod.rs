@@ -1,5 +1,5 @@
 //! The same requests to Apache Kafka 4.4 and to Kagami, each in every version that both speak. A difference that no row
-//! of docs/reference/protocol.md explains is a failure.
+//! of docs/reference/differences.md explains is a failure.
 
 mod cases;
 mod explained;
@@ -151,7 +151,7 @@ fn report(explained: &[Explained], findings: &Findings) -> Result<()> {
     }
     note(&format!("{} requests compared", findings.compared));
     let count = findings.unexplained.len();
-    ensure!(count == 0, "{count} differences that docs/reference/protocol.md does not explain");
+    ensure!(count == 0, "{count} differences that docs/reference/differences.md does not explain");
     Ok(())
 }
 

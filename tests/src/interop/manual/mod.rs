@@ -5,5 +5,6 @@ pub mod mirrormaker;
 mod page;
 pub mod standby;
 pub mod tutorial;
+pub mod two_sites;
 
 pub use page::Page;

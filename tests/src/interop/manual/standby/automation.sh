@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What docs/run/failover/automation.md expects its reader to have. The standby is one machine at the address of the
+# What docs/reference/http-api.md expects its reader to have. The standby is one machine at the address of the
 # second controller, so each request must get past a controller that is down.
 
 kagami standby init berlin.toml --source kafka-admin.properties --one-machine "$MACHINE" \
