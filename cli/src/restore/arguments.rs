@@ -55,7 +55,7 @@ pub struct Arguments {
     /// Add no ACLs, even if topics that were closed at the source are then open to all.
     #[arg(long)]
     pub(super) no_acls: bool,
-    /// The restore point, from `kagami remote points --config STORE`. The default is the newest one with the topics.
+    /// The restore point, from `kagami backup list STORE`. The default is the newest one with the topics.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i64).range(0..))]
     pub(super) point: Option<i64>,
     #[command(flatten)]

@@ -330,7 +330,7 @@ fn note_shortfalls(found: &FoundPoint, chosen: &[&TopicImage], backup: &mut Back
         let late = some_of(shortfalls(found, &Losses::new(), topic));
         let is_uploaded = is_saved(&found.snapshot, topic.id) && (late.is_empty() || !brings_nothing);
         if found.summary.moment.is_some() && !is_uploaded {
-            let cause = "the backup machine has not uploaded the records of the topic";
+            let cause = "the backup has not uploaded the records of the topic";
             backup.losses.push(Loss::new(Kind::Topic, &topic.name, cause));
         } else if !late.is_empty() && found.moment_of(topic.id).is_none() {
             lacking.entry(("Short topics", late)).or_default().push(&topic.name);

@@ -152,7 +152,7 @@ impl Report {
             );
         } else if !backup.renews_topics && backup.topics.iter().all(|saved| saved.name == saved.new_name) {
             lines.push(
-                "To resume the backup of a restored topic, delete its old copy at the backup machine."
+                "To resume the backup of a restored topic, delete its old copy at the cluster that writes the backup."
                     .to_owned(),
             );
         }

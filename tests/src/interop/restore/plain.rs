@@ -472,7 +472,7 @@ impl Scene {
             told.contains("\nKafka has everything up to ") && told.lines().count() <= SCREEN_LINES,
             "{told}"
         );
-        ensure!(["Strimzi", "Streams", "backup machine"].iter().all(|word| !told.contains(word)), "{told}");
+        ensure!(["Strimzi", "Streams", "its old copy"].iter().all(|word| !told.contains(word)), "{told}");
         Ok(())
     }
 

@@ -512,7 +512,7 @@ impl Scene {
     async fn the_advice_resumes_the_backup(&self, berlin: &mut Cluster) -> Result<()> {
         self.delete_topic(LEDGER).await?;
         let told = self.restore(LEDGER, LEDGER, "--shift-offsets ledger").await?;
-        let advice = "delete its old copy at the backup machine";
+        let advice = "delete its old copy at the cluster that writes the backup";
         ensure!(told["advice"].to_string().contains(advice), "{told:#}");
 
         berlin.start_node(1)?;

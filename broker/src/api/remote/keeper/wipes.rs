@@ -154,7 +154,7 @@ pub fn reasons(image: &MetadataImage, wipes: &[Loss], window_ms: i64) -> Vec<Rea
     if wipes.len() > MOST_NAMED {
         let more = count(wipes.len() - MOST_NAMED, "further wipe");
         let detail =
-            format!("{more}. `kagami remote points --topic` names the last whole point of any topic");
+            format!("{more}. `kagami backup list STORE -o json` names the last whole point of each topic");
         reasons.push(Reason::new(ReasonCode::RecordsWiped, detail));
     }
     reasons

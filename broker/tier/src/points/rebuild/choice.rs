@@ -36,9 +36,7 @@ pub enum NoChoice {
     SeveralOwners(String),
     #[error("that owner has no restore point. Choose one of these:{0}")]
     UnknownOwner(String),
-    #[error(
-        "there is no such restore point {0}. `kagami remote points --config FILE` lists the points and their owners"
-    )]
+    #[error("there is no such restore point {0}. `kagami backup list STORE -o json` lists all points")]
     UnknownPoint(i64),
     #[error(
         "several restore points have the number {0}. Use the id that `kagami remote points --config FILE` shows"
