@@ -41,6 +41,7 @@ cp -r "$parts/etc" "$share/kagami"
 install -D -t "$root/usr/libexec/kagami" "$parts/await-mounts"
 cp "$parts"/systemd/* "$root/lib/systemd/system"
 install -D -m 644 -t "$share/kagami/monitoring" "$tree"/scripts/monitoring/{alerts.yml,dashboard.json}
+install -D -t "$share/kagami/scripts" "$tree"/scripts/{failover-if-lost,there-and-back}.sh
 cp -r "$tree"/docs/* "$parts/debian/copyright" "$share/doc/kagami"
 "$parts/licences.py" | gzip -9n >"$share/doc/kagami/libraries.txt.gz"
 gzip -9n <"$tree/CHANGELOG.md" >"$share/doc/kagami/changelog.gz"
