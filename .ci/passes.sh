@@ -7,7 +7,7 @@
 # without them, so that a new figure in the benchmarks does not void hours of scenarios.
 
 passes=${XDG_CACHE_HOME:-$HOME/.cache}/kagami/passes
-prose=(docs/adr docs/development 'docs/benchmarks.*' CHANGELOG.md CONTRIBUTING.md SECURITY.md .github)
+prose=(docs/adr docs/development 'docs/reference/benchmarks.*' CHANGELOG.md CONTRIBUTING.md SECURITY.md .github)
 
 compiler=$(rustc --version)
 

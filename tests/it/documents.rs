@@ -1,5 +1,7 @@
-//! The form of the documents: each link has a target, an index lists each page, and lines are short.
+//! The form of the documents: the manual has a fixed list of pages, each link and each printed path has a target, an
+//! index lists each page, and lines are short.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -8,46 +10,94 @@ use regex::Regex;
 const WIDTH: usize = 120;
 /// A page with this mark may have longer lines.
 const GENERATED: &str = "<!-- The rest is made from the code";
-/// The pages and sections that the last release's programs, alerts, units, sample files and chart name. None may go.
-const PRINTED_BY_RELEASES: &[&str] = &[
-    "reference/backup.md",
-    "reference/protocol.md",
-    "reference/tiering.md",
-    "reference/witness-bucket.md",
-    "run/backup/backup-kafka.md",
-    "run/backup/bucket.md",
-    "run/backup/restore.md",
-    "run/backup/tiering.md",
-    "run/brokers.md",
-    "run/containers.md",
-    "run/disks.md#when-bytes-are-damaged",
-    "run/failover/moving-clients.md",
-    "run/install.md",
-    "run/kubernetes.md#rebuild-from-the-bucket",
-    "run/mirror/acl-sync.md",
-    "run/mirror/data-loss.md",
-    "run/mirror/users.md",
-    "run/monitor.md",
-    "run/security/secure.md",
-    "run/security/tls.md",
-    "runbooks/cluster-lost.md",
-    "tutorial.md",
+/// A new feature goes into one of these pages, so that the manual can be read in an afternoon.
+const TASK_PAGES: &[&str] = &[
+    "start/concepts.md",
+    "start/install.md",
+    "start/tutorial.md",
+    "start/compatibility.md",
+    "backup/backup.md",
+    "backup/restore.md",
+    "backup/revert.md",
+    "backup/stores.md",
+    "standby/set-up.md",
+    "standby/containers.md",
+    "standby/source-logins.md",
+    "standby/users-and-acls.md",
+    "standby/change-and-upgrade.md",
+    "standby/monitor.md",
+    "outage/applications.md",
+    "outage/drill.md",
+    "outage/fail-over.md",
+    "outage/return-to-kafka.md",
+    "two-sites/by-hand.md",
+    "two-sites/switch.md",
+    "two-sites/rpo-0.md",
+    "two-sites/chaos.md",
+    "cluster/nodes.md",
+    "cluster/security.md",
+    "cluster/tiering.md",
+];
+const OTHER_PAGES: &[&str] = &[
+    "README.md",
+    "architecture.md",
+    "reference/benchmarks.md",
+    "reference/commands.md",
+    "reference/comparison.md",
+    "reference/differences.md",
+    "reference/errors.md",
+    "reference/events.md",
+    "reference/formats.md",
+    "reference/glossary.md",
+    "reference/http-api.md",
+    "reference/keys.md",
+    "reference/limits.md",
+    "reference/metrics.md",
+    "reference/reasons.md",
+    "reference/rights.md",
+    "reference/standby-file.md",
+];
+/// The folders of docs whose pages are not on the lists.
+const OPEN_FOLDERS: [&str; 3] = ["runbooks", "adr", "development"];
+/// The folders whose files name pages in messages, comments, units and sample files.
+const NAMING_FOLDERS: &[&str] = &[
+    ".ci",
+    ".github",
+    "broker",
+    "cli",
+    "common",
+    "controller",
+    "deploy",
+    "docs/runbooks",
+    "mirror",
+    "protocol",
+    "raft-log",
+    "reason",
+    "report",
+    "scripts",
+    "tests",
 ];
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace")
 }
 
-fn pages_in(folder: &Path) -> Vec<PathBuf> {
-    let mut pages = Vec::new();
-    for entry in fs::read_dir(folder).expect("a folder of pages") {
+fn files_in(folder: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display())) {
         let path = entry.expect("an entry of the folder").path();
-        if path.is_dir() {
-            pages.extend(pages_in(&path));
-        } else if path.extension().is_some_and(|extension| extension == "md") {
-            pages.push(path);
+        if !path.is_dir() {
+            files.push(path);
+        } else if !path.ends_with("target") && !path.ends_with("node_modules") {
+            files.extend(files_in(&path));
         }
     }
+    files
+}
+
+fn pages_in(folder: &Path) -> Vec<PathBuf> {
+    let mut pages = files_in(folder);
+    pages.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
     pages
 }
 
@@ -97,12 +147,37 @@ fn has_anchor(page: &Path, anchor: &str) -> bool {
 }
 
 #[test]
-fn each_path_that_a_release_prints_leads_to_its_page() {
-    for printed in PRINTED_BY_RELEASES {
-        let (file, anchor) = printed.split_once('#').unwrap_or((printed, ""));
-        let page = root().join("docs").join(file);
-        assert!(page.is_file() && (anchor.is_empty() || has_anchor(&page, anchor)), "{printed} is gone");
+fn the_manual_has_the_listed_pages_and_no_others() {
+    let docs = root().join("docs");
+    let listed = BTreeSet::from_iter(TASK_PAGES.iter().chain(OTHER_PAGES).map(|page| docs.join(page)));
+    let mut found = BTreeSet::from_iter(pages_in(&docs));
+    found.retain(|page| !OPEN_FOLDERS.iter().any(|folder| page.starts_with(docs.join(folder))));
+    let wrong = Vec::from_iter(found.symmetric_difference(&listed));
+    assert!(
+        wrong.is_empty(),
+        "not listed, or missing (see CONTRIBUTING.md before you add a page): {wrong:#?}"
+    );
+}
+
+#[test]
+fn each_page_that_a_program_or_a_script_names_exists() {
+    let pattern = r"(?:docs|doc/kagami)/([a-z0-9/-]+\.md)(?:#([a-z0-9_-]+))?";
+    let pattern = Regex::new(pattern).expect("a valid expression");
+    let mut seen = 0;
+    let mut wrong = Vec::new();
+    for file in NAMING_FOLDERS.iter().flat_map(|folder| files_in(&root().join(folder))) {
+        // Some fixtures are not text.
+        let Ok(text) = fs::read_to_string(&file) else { continue };
+        for found in pattern.captures_iter(&text) {
+            seen += 1;
+            let page = root().join("docs").join(&found[1]);
+            if !page.is_file() || found.get(2).is_some_and(|anchor| !has_anchor(&page, anchor.as_str())) {
+                wrong.push(format!("{}: {}", file.display(), &found[0]));
+            }
+        }
     }
+    assert!(seen > 50, "only {seen} paths found: did the sources move?");
+    assert!(wrong.is_empty(), "paths without a page:\n{}", wrong.join("\n"));
 }
 
 #[test]
@@ -159,7 +234,7 @@ fn the_costs_of_the_backup_example_add_up() {
         let digits = cell.replace(['$', ',', '*', ' '], "");
         digits.split('×').map(|factor| factor.parse::<f64>().expect(cell)).product()
     };
-    let page = lines(&root().join("docs/run/backup/backup-kafka.md"));
+    let page = lines(&root().join("docs/backup/stores.md"));
     let rows = page.iter().filter(|(_, line)| line.starts_with('|') && line.contains('$'));
     let rows = Vec::from_iter(rows.map(|(_, line)| Vec::from_iter(line.split('|').skip(2))));
     let (total, items) = rows.split_last().expect("the table of costs");
@@ -174,8 +249,8 @@ fn the_costs_of_the_backup_example_add_up() {
 fn only_the_pages_on_upgrades_speak_of_metadata_levels() {
     let level = Regex::new(r"(?i)metadata\s+level|\blevel\s+\d").expect("a valid expression");
     let docs = root().join("docs");
-    let mut pages = vec![docs.join("concepts.md"), docs.join("tutorial.md")];
-    pages.extend(["run", "use", "runbooks"].iter().flat_map(|folder| pages_in(&docs.join(folder))));
-    pages.retain(|page| level.is_match(&prose(page)) && !page.ends_with("upgrade.md"));
-    assert!(pages.is_empty(), "describe lower levels in docs/run/upgrade.md, and not in {pages:#?}");
+    let mut pages = pages_in(&docs.join("runbooks"));
+    pages.extend(TASK_PAGES.iter().map(|page| docs.join(page)));
+    pages.retain(|page| level.is_match(&prose(page)) && !page.to_string_lossy().ends_with("upgrade.md"));
+    assert!(pages.is_empty(), "describe levels in docs/standby/change-and-upgrade.md, and not in {pages:#?}");
 }

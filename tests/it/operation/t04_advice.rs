@@ -54,15 +54,13 @@ fn no_text_advises_what_deletes_the_only_copy() -> Result<()> {
         }
     }
     let pages = [
-        "run/cluster",
-        "run/brokers",
-        "run/controllers",
-        "run/disks",
-        "run/mirror/mirroring",
-        "run/failover/failover",
-        "run/failover/failback-kagami",
-        "run/failover/undo",
-        "reference/failover",
+        "two-sites/by-hand",
+        "two-sites/switch",
+        "cluster/nodes",
+        "standby/change-and-upgrade",
+        "outage/fail-over",
+        "outage/drill",
+        "outage/return-to-kafka",
     ];
     for page in pages.iter().map(|name| format!("docs/{name}.md")).chain(["README.md".to_owned()]) {
         let path = root.join(page);

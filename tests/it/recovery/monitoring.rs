@@ -127,8 +127,9 @@ fn case_37_the_reference_has_the_events_of_the_code() {
 #[test]
 fn case_37_alerts_dashboard_and_documents_name_only_metrics_that_exist() -> Result<()> {
     let reference = rows("metrics");
-    let folders = ["scripts/monitoring", "docs/run", "docs/use", "docs/runbooks"];
-    let mut folders = Vec::from(folders.map(|folder| root().join(folder)));
+    let parts = ["start", "backup", "standby", "outage", "two-sites", "cluster", "runbooks"];
+    let mut folders = Vec::from(parts.map(|part| root().join("docs").join(part)));
+    folders.push(root().join("scripts/monitoring"));
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();

@@ -137,7 +137,8 @@ fn change_scenarios() -> Vec<Scenario> {
         "minio", 180, Shared, real_stores::minio, "a topic goes to MinIO, is read, restored and deleted, and leaves the bucket";
         "idle-groups-4.4", 180, Shared, idle_groups::kafka_4_4, "the mirror follows __consumer_offsets of Kafka 4.4: plain and transactional commits of idle groups arrive";
         "idle-groups-2.8.2", 180, Shared, idle_groups::kafka_2_8, "plain commits with the old coordinator, which tells one group at a time";
-        "tutorial", 300, Shared, manual::tutorial::run, "the commands and outputs of docs/tutorial.md: a failover and back";
+        "tutorial", 300, Shared, manual::tutorial::run, "the commands and outputs of docs/start/tutorial.md: a failover and back";
+        "two-sites-page", 300, Shared, manual::two_sites::run, "the commands and outputs of docs/two-sites/by-hand.md: curl drives two sites of six nodes";
         "cut-off-leader", 420, Shared, cut_off_kafka::run, "the standby reaches only a deposed leader of Kafka 4.4: the status says so, and the failover claims no later time";
         "mirror-kagami", 120, Shared, mirror_kagami::run, "Kagami as the source";
         "transactions", 120, Shared, transactions::run, "open transactions of Kafka 4.4 while it is mirrored, and at a failover";
@@ -145,7 +146,7 @@ fn change_scenarios() -> Vec<Scenario> {
         "clients-switchover", 300, Whole, matrix::switchover, "the same clients follow a switchover and the way back by the bootstrap listeners";
         "switchover", 300, Whole, switchover::cases_22_23_java_producers_move_without_a_restart, "Java producers follow a switchover and the way back by one DNS name";
         "switchover-kafka", 300, Shared, switchover::from_kafka, "a switchover from Kafka 4.4, whose writers are stopped";
-        "round-trip", 240, Shared, round_trip::readme::run, "the README's example: over from Kafka 4.4, and home again";
+        "round-trip", 240, Shared, round_trip::readme::run, "the tutorial's last example: over from Kafka 4.4, and home again";
         "round-trip-guards", 600, Shared, round_trip::guards, "the cases of the round trip that guard records at Kafka";
         "restore-topics", 600, Shared, restore::topics, "`kagami restore` into a live Kafka 4.4: old and new names, the same offsets, kills, a foreign write, busy groups, a point of 0.5.0";
         "restore-account", 600, Shared, restore::account, "`kagami restore` ends with 0 only if Kafka has everything: lost objects, a disaster, a hosted Kafka, a small disk";
@@ -177,7 +178,7 @@ fn release_scenarios() -> Vec<Scenario> {
         "old-site-returns", 420, Shared, matrix::old_site::kagami, "after a failover the old site returns with its disks, from a snapshot and formatted anew: no producer of Java or librdkafka gets in";
         "old-kafka-returns", 420, Shared, matrix::old_site::kafka, "Kafka 4.4 returns after a plain failover: its writes stop, and the failback saves the stray records";
         "dump-tool", 180, Shared, dump_tool::run, "Kafka's dump tool reads our files";
-        "compare", 300, Shared, compare::run, "the same requests to Kafka 4.4 and to Kagami: every difference is explained in docs/reference/protocol.md";
+        "compare", 300, Shared, compare::run, "the same requests to Kafka 4.4 and to Kagami: every difference is explained in docs/reference/differences.md";
         "security-tls", 400, Shared, security::tls::run, "stock clients over TLS, the stores of Java and openssl, names equal to Java's, a change of certificates";
         "security-key-updates", 400, Shared, security::measured::case_13_a_connection_outlives_a_thousand_key_updates, "Java sends a gigabyte over one connection, with a new key for each MiB";
         "security-roll", 420, Shared, security::roll::case_47_six_nodes_are_secured_under_load, "six nodes go from plaintext to mutual TLS and to an authorizer while Java producers write";
@@ -186,13 +187,12 @@ fn release_scenarios() -> Vec<Scenario> {
         "security-acls", 300, Shared, security::acls::run, "ACLs with Kafka's tools, as on Kafka 4.4; a mirror copies Kafka's ACLs";
         "security-users", 480, Shared, security::users::applications_keep_their_passwords_and_quotas, "SCRAM users and quotas of Kafka 4.4 and 3.9: the check fails until the import; after a failover Java clients have their passwords and quotas";
         "security-warnings", 300, Shared, security::early_warnings::status_drill_and_preview_warn_and_the_advice_works, "warnings while Kafka 4.4 still runs: no permission for a fence, a pattern that is too wide, other SCRAM iterations";
-        "security-page", 300, Shared, security::page::run, "the commands of docs/run/security/secure.md: an open cluster is secured, and stolen keys are replaced";
-        "standby-page", 600, Whole, manual::standby::from_one_file, "the commands of docs/run/standby.md: from one file, six nodes copy a secured Kafka 4.4 to MinIO, take over, and hand back";
+        "security-page", 300, Shared, security::page::run, "the commands of docs/cluster/security.md: an open cluster is secured, and stolen keys are replaced";
+        "standby-page", 600, Whole, manual::standby::from_one_file, "the commands of docs/standby/set-up.md: from one file, six nodes copy a secured Kafka 4.4 to MinIO, take over, and hand back";
         "standby-settings", 420, Shared, standby_settings::a_tuned_kafka_and_its_standby_do_not_differ, "Kafka 4.4 has another value for each key that `standby init` carries over, and the status finds no difference";
         "companies", 900, Shared, companies::each_follows_the_advice_and_fails_over, "four kinds of Kafka 4.4 get a standby whose operator follows only the status, and their applications run after a failover";
-        "standby-by-hand", 600, Shared, manual::standby::by_hand, "the commands of docs/reference/standby-by-hand.md: the same standby without `kagami standby`";
-        "automation-page", 600, Shared, manual::standby::over_http, "the commands of docs/run/failover/automation.md: curl copies a secured Kafka 4.4, fails over, and goes home";
-        "mirrormaker-page", 600, Shared, manual::mirrormaker::run, "the commands of docs/run/mirror/from-mirrormaker.md: MirrorMaker 2 copies no fence, and outlasts a switchover and a failback";
+        "automation-page", 600, Shared, manual::standby::over_http, "the commands of docs/reference/http-api.md: curl copies a secured Kafka 4.4, fails over, and goes home";
+        "mirrormaker-page", 600, Shared, manual::mirrormaker::run, "the commands of docs/standby/change-and-upgrade.md: MirrorMaker 2 copies no fence, and outlasts a switchover and a failback";
         "security-sasl", 480, Shared, security::sasl::run, "five stock clients and Kafka's tools log in with each mechanism";
         "security-sasl-kafka", 300, Shared, security::sasl::beside_kafka, "Kafka 4.4 and Kagami answer the same scripted logins";
         "security-strict", 500, Shared, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
@@ -218,7 +218,7 @@ fn release_scenarios() -> Vec<Scenario> {
         "backup-run-stores", 600, Shared, backup_run::stores, "the four commands of a backup, with kills and a lost directory, with S3, a directory and Azurite";
         "backup-run-small-disk", 300, Shared, backup_run::small_disk, "`kagami backup run` copies a topic of three times its disk, and refuses a compacted one of that size";
         "backup-points", 600, Whole, backup_points::run, "each point of a standby of Kafka 4.4 in MinIO is one moment; a rebuild skips a damaged point and resumes; an outdated rebuild and `dev --from` change nothing";
-        "backup-page", 600, Whole, manual::backup::run, "the commands of docs/run/backup/backup-kafka.md: back up Kafka 4.4, look into the backup, restore it to a new Kafka, rebuild, and move to a new Kafka";
+        "backup-page", 600, Whole, manual::backup::run, "the commands of docs/backup/backup.md: back up Kafka 4.4, check and list the backup, look into it, and restore it to a new Kafka";
         "minio-standby", 300, Shared, real_stores::minio_standby, "a copy in MinIO: the store is killed, then the secret is wrong, and a failover loses nothing";
         "minio-locked", 180, Shared, real_stores::locked_minio, "a topic goes to a bucket of MinIO with Object Lock, checksums and a KMS key";
         "garage", 180, Shared, real_stores::garage, "a topic goes to Garage, is read, restored and deleted, and leaves the bucket";
