@@ -11,7 +11,7 @@ from stage import Site, Stage, until
 from tiering import BUCKET, SECRET, USER, Minio
 
 TOPIC, RECORDS_PER_SECOND = "orders", 100
-# The settings that docs/run/failover/witness.md recommends.
+# The settings that docs/two-sites/rpo-0.md recommends.
 SETTINGS = ["reconnect.backoff.max.ms=500", "retry.backoff.max.ms=250", "socket.connection.setup.timeout.ms=2000",
             "request.timeout.ms=5000", "metadata.recovery.rebootstrap.trigger.ms=5000"]
 CLIENTS = {

@@ -1,4 +1,4 @@
-# Rules for Prometheus (docs/run/monitor.md). The scrape job must be called `kagami` and set the label `cluster`.
+# Rules for Prometheus (docs/standby/monitor.md). The scrape job must be called `kagami` and set the label `cluster`.
 # On Kubernetes, the label `namespace` tells clusters of the same name apart. Elsewhere it may be absent.
 # `severity: page` wakes somebody. `severity: ticket` can wait for the morning.
 # `kagami runbook NAME` prints the runbook that an alert names.

@@ -1,4 +1,4 @@
-//! Bootstrap listeners for the mirror `dr`, as docs/run/failover/moving-clients.md sets them up.
+//! Bootstrap listeners for the mirror `dr`, as docs/outage/applications.md sets them up.
 
 use std::fs;
 use std::time::Duration;

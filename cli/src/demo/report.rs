@@ -73,7 +73,7 @@ impl Report {
         for (command, purpose) in TO_TRY.into_iter().filter(|(command, _)| *command != own_command) {
             println!("  {command:<NAME_COLUMNS$}  {purpose}");
         }
-        println!("In docs/tutorial.md you set up a mirror yourself, fail over, and fail back.");
+        println!("In docs/start/tutorial.md you set up a mirror yourself, fail over, and fail back.");
         Ok(())
     }
 }

@@ -20,7 +20,7 @@ use super::overdue::Overdue;
 use super::progress::{Stage, TopicState};
 use super::room::{self, LogDirectory};
 
-/// Of a restore with the comparison, while the bucket and Kafka are each 50 ms away (docs/benchmarks.md).
+/// Of a restore with the comparison, while the bucket and Kafka are each 50 ms away (docs/reference/benchmarks.md).
 pub const BYTES_A_SECOND: f64 = 50e6;
 pub const SECONDS_OF_A_PARTITION: f64 = 0.015;
 

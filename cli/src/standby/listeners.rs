@@ -1,4 +1,4 @@
-//! PURE: the table `[listeners]`: further listeners for applications that use no TLS or no credentials (ADR 175).
+//! PURE: the table `[listeners]`: further listeners for applications that use no TLS or no credentials (ADR 185).
 //!
 //! Each has the name of its protocol. The controllers get none of them.
 

@@ -311,7 +311,7 @@ pub fn extended_list(key: &str, set: Option<&str>, more: &[String]) -> String {
 /// The obstacle that a broker tells of a mirror that copies no group.
 pub const COPIES_NO_GROUPS: &str = "mirror.groups.include is empty";
 
-/// Which group offsets a mirror copies, and when (group-offsets.md).
+/// Which group offsets a mirror copies, and when (applications.md#group-offsets).
 #[derive(Clone, Debug)]
 pub struct MirrorGroups {
     include: Patterns,

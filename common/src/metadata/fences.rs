@@ -1,4 +1,4 @@
-//! PURE: the topics that refuse writes because a switchover or a failover moves production to another cluster (ADR 37).
+//! PURE: the topics that refuse writes because a switchover or a failover moves production to another cluster (ADR 59).
 //! The controller lifts a fence when its time is over, unless it has become permanent. The *ticket* of a permanent
 //! fence names the attempt with which the copy may take over.
 

@@ -66,7 +66,7 @@ broker:
   rackLabel: ""
   # An existing ServiceAccount, for example one that has an AWS role. Empty means the namespace's default.
   serviceAccountName: ""
-  # Ports that are open only while this cluster is production (docs/run/failover/moving-clients.md).
+  # Ports that are open only while this cluster is production (docs/outage/applications.md).
   bootstrapListener:
     # The mirror that decides. Empty means no such ports.
     mirror: ""
@@ -133,7 +133,7 @@ masterKeys:
   # A Secret whose key master.keys is the file of `kagami master-key new`.
   secret: ""
 
-# Object storage for the history of topics (docs/run/backup/tiering.md).
+# Object storage for the history of topics (docs/cluster/tiering.md).
 tiering:
   # s3://BUCKET/PREFIX. Empty means no tiering. It cannot change after the first topic is tiered.
   url: ""
@@ -147,7 +147,7 @@ tiering:
   machineIdentity: false
   # A Secret whose key ca.pem has the private CA of the endpoint.
   caSecret: ""
-  # Send a checksum with each upload. A bucket with Object Lock needs that (docs/run/backup/bucket.md).
+  # Send a checksum with each upload. A bucket with Object Lock needs that (docs/backup/stores.md).
   checksum: false
   # AES256, aws:kms or aws:kms:dsse, if the bucket's policy demands that header. Empty means the bucket's default.
   encryption: ""
@@ -159,7 +159,7 @@ tiering:
   # new cluster. The controllers get the store's keys, and mirrors.file is not applied.
   rebuild: false
 
-# A bucket at a third place, for mirrors with mirror.automatic.failover (docs/reference/witness-bucket.md).
+# A bucket at a third place, for mirrors with mirror.automatic.failover (docs/two-sites/rpo-0.md).
 witness:
   # s3://BUCKET/PREFIX, the same at both sites. Empty means no witness.
   url: ""

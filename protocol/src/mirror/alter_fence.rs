@@ -1,4 +1,4 @@
-//! AlterFence (ours): asks a controller for one step of a switchover (ADR 37). At the source it sets, lifts or makes
+//! AlterFence (ours): asks a controller for one step of a switchover (ADR 59). At the source it sets, lifts or makes
 //! permanent (*seals*) the fence. At the copy it makes, withdraws or uses the *ticket*, which allows one takeover.
 
 use kafka_protocol::messages::TopicName;

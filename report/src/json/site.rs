@@ -45,7 +45,7 @@ shapes! {
         open: bool = listener.state == roles::ListenerState::Open,
         state: ListenerState = ListenerState(listener.state.name().into()),
     }
-    /// Whether the source waits for this copy. synchronous.md explains the modes and the states.
+    /// Whether the source waits for this copy. rpo-0.md explains the modes and the states.
     Synchronous(sync: &SyncStatus) {
         mode: Option<SyncMode> = sync.told_mode().map(|mode| SyncMode(mode.name().into())),
         state: SyncState = SyncState(sync.state.name().into()),

@@ -15,7 +15,10 @@ shapes! {
         mode: WitnessMode = WitnessMode(mode_name(arming.only_observes).into()),
         /// With `observe`: whether it would be armed with `on`. Null: the mirror's coordinator has not reported.
         armed: Option<bool> = arming.is_armed(),
-        /// Why `armed` is false, such as `not_in_sync`. status.md lists the causes.
+        /// Why `armed` is false, such as `not_in_sync`. The others are `not_set_up`, `new_coordinator`,
+        /// `operation_runs`, `asynchronous_topic`, `patterns_not_covered`, `may_lose_records`, `cannot_fence`,
+        /// `not_ready`, `witness_unreachable`, `source_lacks_witness`, `source_has_won`, `window_ended` and
+        /// `failed_over`.
         cause: Option<String> = (arming.is_armed() == Some(false)).then(|| arming.state.name().to_owned()),
         /// Of the brokers that have answered.
         brokers_without_witness: Vec<i32> = arming.without_witness.keys().copied().collect(),

@@ -187,7 +187,7 @@ async fn case_36_the_time_of_a_source_that_hangs_survives_a_restart() -> Result<
     stage.sites.kagami(WAIT).await.map(drop)
 }
 
-/// ADR 35. The test uses no fault point: a write that is held never fails, so the leader would name no obstacle.
+/// ADR 57. The test uses no fault point: a write that is held never fails, so the leader would name no obstacle.
 #[tokio::test]
 async fn a_leader_that_cannot_write_its_state_blames_the_source_only_while_the_source_is_gone() -> Result<()>
 {

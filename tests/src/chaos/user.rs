@@ -1,4 +1,4 @@
-//! The command `kagami-chaos` (docs/test-it-yourself.md). It runs on a machine that has only the package, and perhaps a
+//! The command `kagami-chaos` (docs/two-sites/chaos.md). It runs on a machine that has only the package, and perhaps a
 //! cluster in use. So its tests need no source tree, no other program, no mount and no fault point.
 
 use std::env;
@@ -22,7 +22,7 @@ const NAME: &str = "kagami-chaos";
 #[command(name = NAME, version, after_help = "\
     Each test starts its own clusters on loopback addresses, with their data in $TMPDIR or /tmp.\n\
     It touches no other cluster. The exit code is 0 if the test has passed.\n\
-    The manual explains the output: /usr/share/doc/kagami/test-it-yourself.md")]
+    The manual explains the output: /usr/share/doc/kagami/two-sites/chaos.md")]
 pub struct Arguments {
     #[command(subcommand)]
     pub test: Test,

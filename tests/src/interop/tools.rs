@@ -1,5 +1,5 @@
 //! Stock clients and tools, by the suites of `scripts/suites`, with the settings that real Kafka's counts were taken
-//! with. docs/compatibility.md has the counts.
+//! with. docs/start/compatibility.md has the counts.
 
 use std::time::Duration;
 

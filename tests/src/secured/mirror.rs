@@ -29,7 +29,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 pub type Right<'a> = (Operation, Resource<'a>);
 
-/// What docs/run/mirror/new-mirror.md lists, for a topic and a group of this name.
+/// What docs/standby/set-up.md lists, for a topic and a group of this name.
 pub fn rights(name: &str) -> [Right<'_>; 6] {
     [
         (Operation::DescribeConfigs, Resource::Topic(name)),

@@ -315,7 +315,7 @@ impl GroupCoordinator {
         Ok(DeletableGroupResult::default().with_group_id(group).with_error_code(result.code()))
     }
 
-    /// For a request of a member. That request counts as a use of the group (group-offsets.md#in-use).
+    /// For a request of a member. That request counts as a use of the group (offset-sync.md#who-owns-a-group).
     pub(super) async fn run_for_member<R: Send + 'static>(
         &self,
         group: &GroupId,

@@ -1,4 +1,4 @@
-//! The transaction coordinator (docs/use/transactions.md).
+//! The transaction coordinator (docs/reference/differences.md).
 //!
 //! It keeps each transactional id in a *shard*, one partition of `__transaction_state`. `steps` decides, `service` runs
 //! the steps for requests, and `finisher` does the work that no client asks for. `verification` is the question that

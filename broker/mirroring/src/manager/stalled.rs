@@ -1,5 +1,5 @@
 //! A leader that waits for `__mirror_state` asks the source nothing. The broker asks in its place, so that an operator
-//! is told which side is in trouble (ADR 35).
+//! is told which side is in trouble (ADR 57).
 
 use std::sync::Arc;
 use std::time::Duration;

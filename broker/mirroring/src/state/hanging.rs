@@ -1,5 +1,5 @@
 //! While a fetch hangs, the leader stores what the source reported last (`Heard`), so that a later leader can still
-//! tell how far the copy is behind. The fetch stays open, and does not wait for that write (ADR 35).
+//! tell how far the copy is behind. The fetch stays open, and does not wait for that write (ADR 57).
 
 use crate::record::{Heard, StateEpoch, StateRecord};
 

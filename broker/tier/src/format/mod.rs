@@ -1,4 +1,4 @@
-//! The bytes of a log's object in the bucket. docs/reference/storage.md has the layout.
+//! The bytes of a log's object in the bucket. docs/reference/formats.md has the layout.
 //!
 //! A reader must be able to use an object without the segments and indexes from which it was made. So the
 //! batches are followed by a *trailer*. It has the leader epochs, the aborted transactions, and the producer state at

@@ -1,5 +1,5 @@
 //! PURE: the bytes of a restore point: a header, and sections that can be read one by one. All numbers are big-endian.
-//! docs/reference/storage.md has the layout.
+//! docs/reference/formats.md has the layout.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -43,7 +43,7 @@ pub enum SweepError {
     #[error(
         "the restore point {0} has another metadata history. Either a clone of this cluster uses the bucket, or this \
          cluster's disks were put back to an older state. Stop the clone. Then restore this cluster's controllers from \
-         a fresh backup, and adopt the earlier owner. \"Give the cluster a new owner\" in docs/run/backup/restore.md \
+         a fresh backup, and adopt the earlier owner. \"Give the cluster a new owner\" in docs/cluster/tiering.md \
          has the steps"
     )]
     OtherHistory(String),

@@ -1,4 +1,4 @@
-//! Failback and switchover if one side is Apache Kafka (docs/run/failover/round-trip.md). Kafka cannot mirror, so
+//! Failback and switchover if one side is Apache Kafka (docs/outage/return-to-kafka.md). Kafka cannot mirror, so
 //! Kagami's leaders produce their records to it (the *push*). Kagami's cluster checks and acts, in a stored *operation*
 //! (`kagami_mirror::operation`). The command shows that cluster's preview, asks, and watches.
 

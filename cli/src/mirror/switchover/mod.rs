@@ -1,4 +1,4 @@
-//! `kagami mirror switchover`: source and copy exchange their roles (docs/run/failover/switchover.md).
+//! `kagami mirror switchover`: source and copy exchange their roles (docs/two-sites/switch.md).
 //!
 //! The command prints five steps. (1) It checks that the copy could take over. (2) The source *fences* its topics: it
 //! refuses writes. (3) The copy catches up. (4) The copy stores a *ticket* for one takeover, the source *seals* its

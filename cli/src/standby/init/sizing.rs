@@ -1,6 +1,6 @@
 //! PURE: what Kafka's topics hold, and the disks that follow from it. `None` always means "not known".
 
-/// As in docs/run/sizing.md: the rest is for growth, compaction and salvage files.
+/// As in docs/start/install.md: the rest is for growth, compaction and salvage files.
 const USED_PERCENT: u64 = 70;
 pub const HOUR_SECONDS: u64 = 3_600;
 

@@ -1,4 +1,4 @@
-//! The keys of a mirror that steer the copying of ACLs (run/mirror/acl-sync.md).
+//! The keys of a mirror that steer the copying of ACLs (users-and-acls.md#acls).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

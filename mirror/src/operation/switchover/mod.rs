@@ -1,4 +1,4 @@
-//! PURE: a planned switchover between two Kagami clusters, which loses no record (ADR 37 and 59).
+//! PURE: a planned switchover between two Kagami clusters, which loses no record (ADR 59).
 //!
 //! The clusters share no transaction and no clock. So a switchover is two operations with one id. Each *side* changes
 //! only its own cluster, and reads the other. The source *fences* its topics, so that they refuse writes. When logs,

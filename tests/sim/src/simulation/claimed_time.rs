@@ -1,5 +1,5 @@
 //! The time that a failover's report or a restore point claims, beside a source that splits, deposes leaders and gets
-//! new topics (docs/development/testing.md#the-claimed-time). `Lag`, `Round` and `UncopiedTopics` are the broker's own.
+//! new topics (docs/development/testing.md#simulation). `Lag`, `Round` and `UncopiedTopics` are the broker's own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

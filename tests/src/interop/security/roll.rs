@@ -1,5 +1,5 @@
 //! Six nodes go from plaintext to mutual TLS and to an authorizer, one restart at a time, while Java producers write.
-//! These are the steps of docs/run/security/tls.md.
+//! These are the steps of docs/cluster/security.md.
 
 use std::fs;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! PURE: what mirrors mean for the offsets of groups (docs/run/mirror/group-offsets.md).
+//! PURE: what mirrors mean for the offsets of groups (docs/outage/applications.md).
 //!
 //! In a *copy*, a topic mirrored from a source cluster, both the mirror and this cluster's consumers commit offsets.
 //! The mirror does so in periodic *rounds*, and *marks* its requests with a tagged field. A log may also get a *cut*: a

@@ -1,5 +1,5 @@
 //! PURE: after a cut, other records get the offsets of the records that were cut. So a group has to forget what it has
-//! finished above the cut (share-groups.md#when-a-log-is-truncated).
+//! finished above the cut (differences.md#groups).
 //!
 //! Each cut raises the partition's leader epoch. The leader epoch of a state therefore tells which cuts the state has
 //! followed: the snapshot that raises this epoch also applies the cuts. A leader reads the state before it delivers,

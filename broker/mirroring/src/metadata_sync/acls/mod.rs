@@ -1,4 +1,4 @@
-//! Copies the source's ACLs, so that clients keep their permissions after a failover (docs/run/mirror/acl-sync.md).
+//! Copies the source's ACLs, so that clients keep their permissions after a failover (docs/standby/users-and-acls.md).
 //!
 //! In each *round* the job lists the source's ACLs, and asks the controller to add or *withdraw* copies. Each ACL here
 //! records its *origin*: an operator, mirrors, or both. Where a resource without ACLs is open to everybody, skipping an

@@ -1,4 +1,4 @@
-//! Copies the SCRAM credentials of a Kagami source, so that passwords work after a failover (docs/run/mirror/users.md).
+//! Copies the SCRAM credentials of a Kagami source, so that passwords work after a failover (users-and-acls.md).
 //!
 //! Apache Kafka gives out no credentials, so this needs a request of our own, ExportScramCredentials. In each *round*
 //! the job lists the source's credentials, and `plan` compares those of the chosen users with this cluster's. The job

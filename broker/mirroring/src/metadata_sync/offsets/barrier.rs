@@ -1,4 +1,4 @@
-//! PURE: offsets wait until the records that were written before them are here (group-offsets.md#results-first).
+//! PURE: offsets wait until the records that were written before them are here (applications.md#group-offsets).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! PURE: which groups a round reads, and how old the knowledge of the others is (group-offsets.md#idle-groups).
+//! PURE: which groups a round reads, and how old the knowledge of the others is (applications.md#group-offsets).
 //!
 //! The ledger has no offsets. It only decides when a group is compared again. A time is the beginning of a round.
 

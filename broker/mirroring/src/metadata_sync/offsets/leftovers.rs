@@ -1,5 +1,5 @@
 //! Finds *leftovers*: group offsets here that the source does not have. The mirror reports them, and marks them so that
-//! no failback brings a deleted group back to Kafka, but deletes none (group-offsets.md#no-deletions).
+//! no failback brings a deleted group back to Kafka, but deletes none (applications.md#group-offsets).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

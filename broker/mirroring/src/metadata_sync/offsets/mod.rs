@@ -1,4 +1,4 @@
-//! Copies the offsets of the source's groups (docs/run/mirror/group-offsets.md, docs/development/offset-sync.md).
+//! Copies the offsets of the source's groups (docs/outage/applications.md, docs/development/offset-sync.md).
 //!
 //! Offsets are equal in both clusters, so they need no translation. But if an application's offset arrived before the
 //! results that it wrote, a failover would lose those results. So a *round* reads the groups in both clusters, waits

@@ -1,4 +1,4 @@
-//! Follows `__consumer_offsets` of both clusters, to learn which groups have changed (group-offsets.md#idle-groups).
+//! Follows `__consumer_offsets` of both clusters, to learn which groups have changed (applications.md#group-offsets).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

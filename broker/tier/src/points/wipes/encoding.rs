@@ -1,4 +1,4 @@
-//! PURE: the bytes of a watch, which end the summary of a point. docs/reference/storage.md has the layout.
+//! PURE: the bytes of a watch, which end the summary of a point. docs/reference/formats.md has the layout.
 
 use bytes::BufMut;
 use common::ids::{MetadataOffset, TopicId};

@@ -1,4 +1,4 @@
-//! The push of one partition to Apache Kafka (docs/development/testing.md#the-push).
+//! The push of one partition to Apache Kafka (docs/development/testing.md#simulation).
 //!
 //! `kafka.rs` and `log.rs` are the two logs, `leader.rs` carries out the actions of the real machine, `world.rs` has the
 //! faults, and `oracle.rs` the invariants.

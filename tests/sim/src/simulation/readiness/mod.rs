@@ -1,4 +1,4 @@
-//! A source and a copy with different broker defaults, over weeks (docs/development/testing.md#readiness).
+//! A source and a copy with different broker defaults, over weeks (docs/development/testing.md#simulation).
 //!
 //! `log.rs` and `settings.rs` are one site. `pair.rs` has the events and the verdict, and `oracle.rs` the invariant.
 //! `history.rs` has a second pair, whose copy has its own retention.

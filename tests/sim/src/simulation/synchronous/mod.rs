@@ -1,4 +1,4 @@
-//! Two clusters with a synchronous mirror in each direction (docs/development/testing.md#synchronous-mirrors).
+//! Two clusters with a synchronous mirror in each direction (docs/development/testing.md#simulation).
 //!
 //! `replica.rs`, `copy.rs`, `stream.rs`, `control.rs` and `journal.rs` stand around the real machines. `producers.rs`,
 //! `finisher.rs`, `groups.rs` and `shards.rs` model transactions. `faults.rs` and `scenes.rs` have the faults and the

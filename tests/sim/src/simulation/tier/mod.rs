@@ -1,4 +1,4 @@
-//! Logs with a tier in a bucket (docs/development/testing.md#object-storage, ADR 105).
+//! Logs with a tier in a bucket (docs/development/testing.md#simulation, ADR 105).
 //!
 //! A seed runs several small models. `partition` has the replicas of one log, `points` has whole clusters that share a
 //! bucket, and `compaction` has cleaners. `ranges.rs` is the metadata of a log in all of them.

@@ -115,7 +115,7 @@ async fn fail_over_at_third_site(scene: &mut Scene, flag: &str) -> Result<()> {
     scene.kagami(ROME, &format!("mirror failover --mirror dr --all --yes {flag}")).await
 }
 
-/// As docs/run/controllers.md describes a test on a copy of the standby.
+/// As docs/cluster/nodes.md describes a test on a copy of the standby.
 async fn fail_over_at_clone(scene: &mut Scene) -> Result<()> {
     let nodes = kill_all(&mut scene.berlin.cluster)?;
     let mut clone = scene.berlin.cluster.copy()?;
