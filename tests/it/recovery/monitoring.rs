@@ -127,8 +127,9 @@ fn case_37_the_reference_has_the_events_of_the_code() {
 #[test]
 fn case_37_alerts_dashboard_and_documents_name_only_metrics_that_exist() -> Result<()> {
     let reference = rows("metrics");
-    let folders = ["scripts/monitoring", "docs/run", "docs/use", "docs/runbooks"];
-    let mut folders = Vec::from(folders.map(|folder| root().join(folder)));
+    let parts = ["start", "backup", "standby", "outage", "two-sites", "cluster", "runbooks"];
+    let mut folders = Vec::from(parts.map(|part| root().join("docs").join(part)));
+    folders.push(root().join("scripts/monitoring"));
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();
@@ -156,7 +157,7 @@ fn case_37_each_alert_has_two_tests_a_runbook_and_a_row() {
     let alerts = found(r"- alert: (\w+)", &rules);
     assert_eq!(alerts, found(r"alertname: (\w+)\s+exp_alerts:\s+- ", &tests), "cases that fire");
     assert_eq!(alerts, found(r"alertname: (\w+)\s+exp_alerts: \[\]", &tests), "cases that stay quiet");
-    assert_eq!(alerts, found(r"\| `(Kagami\w+)`", &read("docs/reference/monitoring.md")));
+    assert_eq!(alerts, found(r"\| `(Kagami\w+)`", &read("docs/standby/monitor.md")));
     assert_eq!(alerts.len(), rules.matches(" runbook: ").count());
     for runbook in found(r" runbook: (\S+)", &rules) {
         assert!(root().join(format!("docs/runbooks/{runbook}.md")).is_file(), "no runbook {runbook}");
