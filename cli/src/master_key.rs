@@ -98,7 +98,7 @@ fn new(file: &Path, dry_run: bool) -> Result<(), Failure> {
             ),
             _ => eprintln!(
                 "This key encrypts the cluster's secrets. Copy the file to all nodes, set secret.keys.file to its path, \
-                 and restart them."
+                 and restart them.\nTo encrypt a backup instead, give the file to `kagami backup run` as --key-file."
             ),
         }
         return Ok(());

@@ -23,6 +23,7 @@ const RUNBOOKS: &[(&str, &str)] = runbooks![
     "cluster-lost",
     "backup-fails",
     "backup-lost",
+    "backup-attacked",
     "partition-failed",
     "not-ready",
     "failover-waits",

@@ -1,13 +1,14 @@
 //! How a command names a store: by a URL, by the path of a directory, or by a properties file such as a broker's.
 
 use std::path::{Component, Path, PathBuf};
-use std::sync::mpsc;
+use std::sync::{OnceLock, mpsc};
 use std::time::Duration;
 
 use broker::tier::store::{OpenError, Patience, Store};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use common::client::s3_settings;
 use common::config::remote_store::{
-    self, CERTIFICATES, ENDPOINT, KEY_ID, KEY_PREFIX, MACHINE_IDENTITY, MEMORY, REGION, SECRET_KEY,
+    self, CERTIFICATES, ENDPOINT, KEY_FILE, KEY_ID, KEY_PREFIX, MACHINE_IDENTITY, MEMORY, REGION, SECRET_KEY,
     StoreConfig, StoreKind, StoreUrl, TRUSTSTORE, URL,
 };
 use common::config::{Properties, azure};
@@ -19,6 +20,70 @@ use crate::{command_config, output};
 const LONGEST_OUTAGE: Duration = Duration::from_secs(120);
 /// A share may first have to be mounted, or to start its disks.
 const FIRST_ANSWER: Duration = Duration::from_secs(30);
+const KEY_VARIABLE: &str = "KAGAMI_BACKUP_KEY_FILE";
+
+/// The value of `--key-file`. It stays unset for a verb without that flag.
+static KEY_FLAG: OnceLock<Option<String>> = OnceLock::new();
+
+/// `--key-file`, for `#[command(flatten)]` beside a store. A command has one store, so the parser keeps the value for
+/// `properties`, and no way to open the store can forget it.
+pub struct KeyFile;
+
+impl KeyFile {
+    pub const ID: &str = "key_file";
+
+    /// For a command that this one prints.
+    pub fn flag() -> Option<String> {
+        KEY_FLAG.get()?.as_ref().map(|path| common::words::flag("--key-file", path))
+    }
+
+    /// The flag wins over a file, and a file over the variable.
+    fn add_to(keys: &mut Properties) -> Result<(), String> {
+        let Some(flag) = KEY_FLAG.get() else { return Ok(()) };
+        let (name, path) = match (flag, std::env::var_os(KEY_VARIABLE)) {
+            (Some(path), _) => ("--key-file", path.clone()),
+            _ if is_set(keys, KEY_FILE) => return Ok(()),
+            (None, Some(path)) => (KEY_VARIABLE, path.to_string_lossy().into_owned()),
+            (None, None) => {
+                output::rename(KEY_FILE, "--key-file");
+                return Ok(());
+            }
+        };
+        // A script's unset variable must not begin a backup without encryption.
+        if path.trim().is_empty() {
+            return Err(format!("{name} is empty. Give the path of the key file"));
+        }
+        keys.set(KEY_FILE, path);
+        output::rename(KEY_FILE, name);
+        Ok(())
+    }
+}
+
+impl Args for KeyFile {
+    fn augment_args(command: Command) -> Command {
+        let help = format!(
+            "The key of an encrypted backup: a file from `kagami master-key new`. The variable {KEY_VARIABLE} can name \
+             the file too"
+        );
+        let flag = Arg::new(KeyFile::ID).long("key-file").value_name("FILE");
+        command.arg(flag.value_parser(value_parser!(String)).help(help))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        KeyFile::augment_args(command)
+    }
+}
+
+impl FromArgMatches for KeyFile {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<KeyFile, clap::Error> {
+        KEY_FLAG.get_or_init(|| matches.get_one::<String>(KeyFile::ID).cloned());
+        Ok(KeyFile)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        KeyFile::from_arg_matches(matches).map(drop)
+    }
+}
 
 /// Each call of this store survives a passing error.
 pub fn open(config: &StoreConfig) -> Result<Store, OpenError> {
@@ -77,6 +142,7 @@ fn read(names: Vec<(&Path, UrlOfName)>, overrides: &[(String, String)]) -> Resul
     overrides.iter().for_each(|(key, value)| written.set(key.as_str(), value.as_str()));
     let unknown = remote_store::unknown_keys(&written);
     let mut keys = command_config::resolved(&written, |key| key.starts_with(KEY_PREFIX) || key == MEMORY)?;
+    KeyFile::add_to(&mut keys)?;
     let url = keys.get(URL).and_then(|url| StoreUrl::parse(url.trim()));
     let kind = url.map(|url| url.kind);
     if has_url && kind == Some(StoreKind::Azure) {

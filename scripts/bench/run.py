@@ -116,8 +116,9 @@ GROUPS = {
         Part("backup-peer", 330, 3, "A backup and a restore, beside OSO kafka-backup", backup_peer.measure,
              "1.5 times its rate with lz4, and 3 times with 50 topics; faster in the other cases; at most 1.1 times "
              "its bytes, and 1.5 times with lz4", "one"),
-        Part("backup-command", 150, 3, "The first copy of `kagami backup run`, and the idle process",
-             backup_command.measure, "600 MiB during the first copy, and 100 MiB when idle", "one"),
+        Part("backup-command", 300, 3, "The first copy of `kagami backup run`, and the idle process",
+             backup_command.measure,
+             "600 MiB during the first copy, and 100 MiB when idle; a key costs at most 15 % of the time", "one"),
         Part("backup-rebuild", 150, 1, "A rebuild of 1,000 partitions from a slow store, with ten times the history",
              backup.rebuild, "the first record in 30 s, and at most 1.5 times as long as with a tenth", "one"),
         Part("backup-memory", 110, 1, "One machine that backs up 1,000 partitions at 20 MB/s", backup.memory,

@@ -37,6 +37,7 @@ const MOST_LISTED: usize = 20_000;
 const LEAP_GROWTH: i64 = 64;
 /// As many as the store reads at once.
 const MOST_SCANNED_TRAILERS: usize = 96;
+pub(crate) const UNDECRYPTED: &str = "the store's key does not decrypt it";
 
 /// Bytes a second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +72,7 @@ impl ObjectError {
         let reason = match error {
             StoreError::Missing(_) => "the bucket no longer has it",
             StoreError::TooShort(_) => "it has become shorter",
+            StoreError::Damaged { .. } => UNDECRYPTED,
             other => return ObjectError::NotNow(other),
         };
         ObjectError::Damaged { key: key.to_owned(), offsets: name.offsets(), reason }
@@ -210,6 +212,12 @@ impl Objects {
         let (key, start, end) = (object_key(run, name), first.stored.start, last.stored.end);
         self.fetch_throttle.pass(end - start, || (self.rates)().fetch).await;
         let bytes = self.store.get_range(&key, start..end).await;
+        // As after a wrong CRC, the other blocks of the object are still of use.
+        if let Err(StoreError::Damaged { position, .. }) = bytes
+            && let Some(block) = blocks.iter().find(|block| block.stored.end > position)
+        {
+            return Err(ObjectError::Damaged { key, offsets: block.offsets.clone(), reason: UNDECRYPTED });
+        }
         let bytes = bytes.map_err(|error| ObjectError::of_store(&key, name, error))?;
         Ok(memory.hold(batches_in(key, &bytes, blocks)?))
     }

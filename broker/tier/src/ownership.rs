@@ -19,7 +19,7 @@ use super::owner_object::OwnerObject;
 use super::paths::owner_key;
 use super::points::folders::owners_of;
 use super::proposer::{ProposalError, Proposer};
-use super::store::{Store, StoreError};
+use super::store::{ENCRYPTION_LEVEL, KeyProblem, Store, StoreError};
 
 /// The calls of a check may wait behind others.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -191,12 +191,22 @@ impl Ownership {
             return Ok(owner);
         }
         let (key, is_confirmed) = (owner_key(&owner), image.tiers.confirmed_owner().is_some());
+        if store.config().key_file.is_some() && image.metadata_level() < ENCRYPTION_LEVEL {
+            return Err(StoreError::Key(KeyProblem::OldLevel).into());
+        }
         drop(image);
         let own = OwnerObject { owner: owner.clone(), adopter: None };
-        match store.get(&key, OwnerObject::MOST_BYTES).await.map(|bytes| OwnerObject::decode(&bytes)) {
+        let found = store.get(&key, OwnerObject::MOST_BYTES).await.map(|bytes| OwnerObject::decode(&bytes));
+        // A missing key must not look like damage, and no plain object may enter an encrypted store.
+        if matches!(found, Ok(Err(_)) | Err(StoreError::Missing(_))) {
+            store.check_key().await?;
+        }
+        match found {
             Ok(Ok(found)) if found == own => {}
             Ok(Ok(OwnerObject { adopter: Some(adopter), .. })) => return Err(OwnerProblem::Adopted(adopter)),
-            Ok(_) => return Err(OwnerProblem::Unreadable(format!("{url}/{key}"))),
+            Ok(_) | Err(StoreError::Damaged { .. }) => {
+                return Err(OwnerProblem::Unreadable(format!("{url}/{key}")));
+            }
             Err(StoreError::Missing(_)) if is_confirmed => {
                 return Err(OwnerProblem::Missing(format!("{url}/{key}")));
             }

@@ -11,6 +11,8 @@ use protocol::record_batch::NO_TIMESTAMP;
 
 /// For the probes of `--check`. No cluster id is so short.
 pub const PROBES: &str = "check/";
+/// Names the process of `kagami backup run` that writes the store.
+pub const CLAIM: &str = "running";
 const NO_TIME: &str = "none";
 
 /// What a key in an owner's folder names.

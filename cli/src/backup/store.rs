@@ -16,6 +16,7 @@ use crate::points::failures::unread;
 use crate::points::judge::Incident;
 use crate::points::reading::Judged;
 use crate::restore::bucket::Bucket;
+use crate::store_name::KeyFile;
 
 /// The text shows so many incidents, and the JSON has all.
 pub const SHOWN_INCIDENTS: usize = 20;
@@ -30,6 +31,8 @@ pub struct Place {
     /// If several clusters have written to the bucket: the owner whose points count.
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     pub owner: Option<String>,
+    #[command(flatten)]
+    pub _key_file: KeyFile,
 }
 
 /// Always with its date, because the points span days.
@@ -72,12 +75,16 @@ impl Place {
     /// For another verb of `kagami backup`.
     pub fn arguments(&self) -> String {
         let stores = self.store.iter().map(|store| quoted(&store.to_string_lossy()));
-        Vec::from_iter(stores.chain(self.owner.iter().map(|owner| flag("--owner", owner)))).join(" ")
+        Vec::from_iter(
+            stores.chain(KeyFile::flag()).chain(self.owner.iter().map(|owner| flag("--owner", owner))),
+        )
+        .join(" ")
     }
 
     /// The id of a point also chooses its owner.
     pub fn restore(&self, flags: &str) -> String {
-        let stores = Vec::from_iter(self.store.iter().map(|store| flag("--from", &store.to_string_lossy())));
+        let stores = self.store.iter().map(|store| flag("--from", &store.to_string_lossy()));
+        let stores = Vec::from_iter(stores.chain(KeyFile::flag()));
         format!("kagami restore {} --to {ADMIN_FILE} {flags}", stores.join(" "))
     }
 

@@ -22,6 +22,7 @@ use crate::{interrupt, output};
 #[derive(Args)]
 #[command(after_help = examples!("kagami dev", "kagami dev --from broker.properties --port 19092 --directory data"))]
 #[command(mut_arg("at", |at| at.requires("from")))]
+#[command(mut_arg(crate::store_name::KeyFile::ID, |key| key.requires("from")))]
 pub struct DevCommand {
     /// Where to keep the data; removed afterwards when absent.
     #[arg(long, value_name = "DIRECTORY")]
@@ -42,6 +43,8 @@ pub struct DevCommand {
     /// a broker's properties file. May be repeated.
     #[arg(long, value_name = "STORE")]
     from: Vec<PathBuf>,
+    #[command(flatten)]
+    _key_file: crate::store_name::KeyFile,
     /// With --from, if several clusters have written to the bucket: the owner whose points count.
     #[arg(long, value_name = "ID", allow_hyphen_values = true, requires = "from")]
     owner: Option<String>,

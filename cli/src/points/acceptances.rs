@@ -53,7 +53,7 @@ impl Acceptances {
             for entry in page.objects.into_iter().filter(|entry| entry.size_bytes <= MOST_BYTES as u64) {
                 match store.get(&entry.key, MOST_BYTES).await {
                     Ok(bytes) => all.0.extend(serde_json::from_slice(&bytes).ok().map(|it| (entry.key, it))),
-                    Err(StoreError::Missing(_)) => {}
+                    Err(StoreError::Missing(_) | StoreError::Damaged { .. }) => {}
                     Err(error) => return Err(error),
                 }
             }

@@ -26,6 +26,7 @@ const OWN_CELLS: usize = 2;
     "kagami remote points --cluster berlin --topic orders",
     "kagami remote points --cluster berlin -o json",
 ))]
+#[cfg_attr(feature = "embedded", command(mut_arg(crate::store_name::KeyFile::ID, |key| key.requires("config"))))]
 pub struct Arguments {
     #[command(flatten)]
     target: ServerTarget,
@@ -36,6 +37,9 @@ pub struct Arguments {
     #[cfg(feature = "embedded")]
     #[arg(long, value_name = "STORE", conflicts_with_all = ["cluster", "bootstrap_server", "command_config"])]
     config: Vec<std::path::PathBuf>,
+    #[cfg(feature = "embedded")]
+    #[command(flatten)]
+    _key_file: crate::store_name::KeyFile,
 }
 
 pub async fn run(arguments: Arguments) -> Result<(), Failure> {

@@ -26,6 +26,8 @@ pub struct Arguments {
     /// The backup: an s3:// or az:// URL, a directory, or a broker's properties file. May be repeated: later ones win.
     #[arg(long, value_name = "STORE", required = true)]
     pub(super) from: Vec<PathBuf>,
+    #[command(flatten)]
+    _key_file: crate::store_name::KeyFile,
     /// Apache Kafka 3.6 or later: a client properties file, a name as for --cluster, or HOST:PORT.
     #[arg(long, value_name = "FILE|NAME|HOST:PORT")]
     pub(super) to: String,
@@ -138,14 +140,19 @@ impl Arguments {
         ];
         let values = values.iter().flat_map(|(name, values)| values.iter().map(|value| flag(name, value)));
         let switches = switches.into_iter().filter(|(_, is_on)| *is_on).map(|(name, _)| name.to_owned());
-        format!("kagami restore {}", Vec::from_iter(values.chain(switches)).join(" "))
+        format!(
+            "kagami restore {}",
+            Vec::from_iter(values.chain(crate::store_name::KeyFile::flag()).chain(switches)).join(" ")
+        )
     }
 
     /// Another restore between the same store and Kafka.
     pub(super) fn command_with(&self, flags: &str) -> String {
         let from = self.from.iter().map(|path| flag("--from", &path.to_string_lossy()));
         let servers = self.servers.bootstrap_server.iter().map(|it| flag("--bootstrap-server", it));
-        let places = Vec::from_iter(from.chain([flag("--to", &self.to)]).chain(servers));
+        let places = Vec::from_iter(
+            from.chain([flag("--to", &self.to)]).chain(servers).chain(crate::store_name::KeyFile::flag()),
+        );
         format!("kagami restore {} {flags}", places.join(" "))
     }
 

@@ -48,6 +48,8 @@ pub struct Arguments {
     /// The backup: an s3:// or az:// URL, a directory, or a broker's properties file. May be repeated: later ones win.
     #[arg(long, value_name = "STORE", required = true)]
     from: Vec<PathBuf>,
+    #[command(flatten)]
+    _key_file: crate::store_name::KeyFile,
     /// The Kafka that the backup copies: a client properties file, a name as for --cluster, or HOST:PORT.
     #[arg(long, value_name = "FILE|NAME|HOST:PORT")]
     to: String,
@@ -165,6 +167,7 @@ impl Job {
         let places =
             (from.iter().map(|path| flag("--from", &path.to_string_lossy())).chain([flag("--to", to)]))
                 .chain(servers.bootstrap_server.iter().map(|it| flag("--bootstrap-server", it)))
+                .chain(crate::store_name::KeyFile::flag())
                 .chain(owner.iter().map(|it| flag("--owner", it)));
         output::next(format!("kagami revert {} {flags}", Vec::from_iter(places).join(" ")))
     }

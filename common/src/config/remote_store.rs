@@ -1,6 +1,7 @@
 //! The keys that tell a broker where its object store is, and how to authenticate there.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::azure::AzureAccount;
@@ -27,6 +28,7 @@ pub const CERTIFICATES: &str = "remote.log.store.ssl.truststore.certificates";
 pub const CHECKSUM: &str = "remote.log.store.checksum.enable";
 pub const ENCRYPTION: &str = "remote.log.store.encryption";
 pub const KMS_KEY: &str = "remote.log.store.kms.key.id";
+pub const KEY_FILE: &str = "remote.log.store.key.file";
 const TIMEOUT: &str = "remote.log.store.timeout.ms";
 pub const MEMORY: &str = "remote.log.memory.bytes";
 pub const KEY_PREFIX: &str = "remote.log.store.";
@@ -81,6 +83,13 @@ pub(super) const KEYS: &[ConfigDef] = &[
         None,
         "The object store's server, as https://HOST:PORT, or as http://HOST:PORT without TLS. If it is not set, the \
          broker uses Amazon S3, or Azure for az://.",
+    ),
+    ConfigDef::new(
+        KEY_FILE,
+        Text,
+        None,
+        "A file from `kagami master-key new`, with whose key the broker encrypts each object. Set it on all brokers \
+         while the prefix is still empty. Without the file, nobody can read the store.",
     ),
     ConfigDef::new(
         KMS_KEY,
@@ -145,6 +154,8 @@ pub struct StoreConfig {
     pub region: String,
     pub credentials: StoreCredentials,
     pub put_headers: PutHeaders,
+    /// With it, each object is encrypted before it leaves the machine. A witness has none.
+    pub key_file: Option<PathBuf>,
     /// For a request without progress.
     pub timeout: Duration,
     pub memory_bytes: u64,
@@ -261,12 +272,14 @@ impl StoreConfig {
             None if url.kind == StoreKind::Directory => StoreCredentials::Unneeded,
             None => credentials(keys, reader)?,
         };
+        let key_file = if keys.prefix == KEY_PREFIX { reader.non_empty_text(KEY_FILE)? } else { None };
         Ok(Some(StoreConfig {
             url,
             endpoint: Endpoint { tls: server.uses_tls().then_some(tls), url: server },
             region: region.to_owned(),
             credentials,
             put_headers,
+            key_file: key_file.map(|path| path.trim().into()),
             timeout: Duration::from_millis(reader.number(&keys.spell(TIMEOUT))?),
             memory_bytes: reader.number(MEMORY)?,
             is_read_only: false,
@@ -507,8 +520,17 @@ mod tests {
     }
 
     #[test]
+    fn the_key_file_of_the_store_is_not_used_for_the_witness() {
+        let mut both = file(STORE_KEYS, &["key.file=/etc/backup.key"]);
+        both.overlay(file(witness_store::STORE_KEYS, &[]));
+        let config = BrokerConfig::from_properties(&both).unwrap().0;
+        let files = [config.remote_store, config.witness_store].map(|store| store.unwrap().key_file);
+        assert_eq!(files, [Some("/etc/backup.key".into()), None]);
+    }
+
+    #[test]
     fn the_witness_has_each_key_of_the_store() {
-        for def in KEYS.iter().filter(|def| def.name != MEMORY) {
+        for def in KEYS.iter().filter(|def| ![MEMORY, KEY_FILE].contains(&def.name)) {
             let key = witness_store::STORE_KEYS.spell(def.name);
             assert!(
                 witness_store::KEYS

@@ -31,7 +31,7 @@ async fn side_with(root: &Path) -> Result<Side> {
     Ok(side)
 }
 
-async fn await_line(side: &Side, words: &str) -> Result<()> {
+pub(super) async fn await_line(side: &Side, words: &str) -> Result<()> {
     eventually(words, LIMIT, || async { Ok(side.lines(1, &[words]).pop().map(drop)) }).await
 }
 
@@ -96,7 +96,7 @@ pub(super) async fn back_up(mut side: Side) -> Result<Vec<String>> {
 }
 
 /// Serves the backup with `kagami dev --from`.
-async fn read_back(store: &str) -> Result<Vec<String>> {
+pub(super) async fn read_back(store: &str) -> Result<Vec<String>> {
     let (sites, port) = (Sites::without_clusters()?, unused_ports(3)?);
     let mut dev = sites.spawn(&format!("dev --from {store} --port {port} --directory look --open"))?;
     dev.await_text("Ctrl-C ends it").await?;

@@ -15,6 +15,7 @@ mod deleted_at_source;
 mod directory;
 mod draining;
 mod elections;
+mod encrypted;
 mod evidence;
 mod forgotten;
 mod full_disks;

@@ -10,18 +10,21 @@ use broker::tier::format::{BuiltObject, ObjectBuilder};
 use broker::tier::objects::{ObjectError, Objects, Rates};
 use broker::tier::paths::{ObjectName, object_key, owner_folder};
 use broker::tier::serving::RemoteObject;
-use broker::tier::store::{self, Listing, Store, StoreError};
+use broker::tier::store::{self, KeyProblem, Listing, MARKER, Store, StoreError};
 use bytes::Bytes;
-use common::config::remote_store::{StoreConfig, StoreKind, URL};
+use common::config::remote_store::{KEY_FILE, StoreConfig, StoreKind, URL};
 use common::config::{BrokerConfig, Properties};
 use common::ids::{LeaderEpoch, Offset, OwnerId, RunId, Term};
 use common::metadata::tier::{Owner, Run};
+use common::security::sealing;
+use kagami_sim::simulation::random::Random;
 use kagami_tests::azurite::{self, Azurite, account_key, sas_token};
 use kagami_tests::eventually::eventually;
 use kagami_tests::real_store::{Product, RealStore};
 use kagami_tests::s3::{Call, Fault, Rule, S3};
 use kagami_tests::web::Web;
 use protocol::record_batch::BatchBuilder;
+use tempfile::TempDir;
 
 pub const PATIENT: (&str, &str) = ("remote.log.store.timeout.ms", "60000");
 
@@ -110,6 +113,110 @@ async fn try_each_call(lines: Vec<(String, String)>) -> Result<()> {
     let read = objects.read_blocks(&run(), &built.object.name, blocks, memory).await?;
     assert!(read == built.parts[2..5].concat());
     assert_eq!(objects.read_memory().used_bytes() >> 10, (read.len() as u64).div_ceil(1 << 10));
+    Ok(())
+}
+
+/// Adds a new key file, which lasts as long as the folder.
+fn with_key(mut lines: Vec<(String, String)>) -> Result<(Vec<(String, String)>, TempDir)> {
+    let folder = TempDir::new()?;
+    let file = folder.path().join("backup.key");
+    sealing::add_key(&file)?;
+    lines.push((KEY_FILE.to_owned(), file.display().to_string()));
+    Ok((lines, folder))
+}
+
+/// The same contract with a key, and what the key adds to it. `lines` name an empty store, and leave it empty.
+async fn try_each_call_with_a_key(lines: Vec<(String, String)>) -> Result<()> {
+    let (keyed, _folder) = with_key(lines.clone())?;
+    let (store, raw) = (open(keyed.clone(), &[PATIENT])?, open(lines, &[PATIENT])?);
+    store.repeated(|| store.check_key()).await?;
+    store::check(&store).await?;
+    assert!(all_keys(raw.list("")).await?.is_empty(), "a check has decided that the store is encrypted");
+    try_each_call(keyed).await?;
+
+    let mut random = Random::new(1);
+    let plain = Bytes::from_iter((0..50_000).map(|_| random.below(256) as u8));
+    store.put("long", vec![plain.clone()]).await?;
+    for _ in 0..30 {
+        let start = random.below(plain.len());
+        let end = start + 1 + random.below(plain.len() - start);
+        assert_eq!(store.get_range("long", start as u64..end as u64).await?, plain[start..end]);
+    }
+    for beyond in [49_000..50_001, 90_000..90_001] {
+        assert!(matches!(store.get_range("long", beyond).await, Err(StoreError::TooShort(_))));
+    }
+    let stored = raw.get("long", 60_000).await?;
+    assert!(!stored.windows(16).any(|bytes| bytes == &plain[..16]));
+    for (name, bytes) in [("renamed", stored.clone()), ("long", plain), ("long", stored.slice(..8_192))] {
+        raw.put(name, vec![bytes]).await?;
+        for read in [store.get(name, 60_000).await, store.get_range(name, 5_000..5_001).await] {
+            assert!(matches!(read, Err(StoreError::Damaged { .. })), "{name}: {read:?}");
+        }
+    }
+    Ok(raw.delete(&all_keys(raw.list("")).await?).await?)
+}
+
+#[tokio::test]
+async fn each_call_works_with_a_key_in_a_bucket_and_in_a_directory() -> Result<()> {
+    let (s3, root) = (S3::start()?, TempDir::new()?);
+    try_each_call_with_a_key(s3.properties()).await?;
+    try_each_call_with_a_key(vec![(URL.to_owned(), format!("file://{}", root.path().display()))]).await
+}
+
+#[tokio::test]
+async fn a_key_that_does_not_fit_the_store_reads_and_changes_nothing() -> Result<()> {
+    let (s3, owner) = (S3::start()?, Owner { cluster_id: "q1Sh-9_ISia_zwGINzRvyQ".into(), ..run().owner });
+    let [(own, _own), (other, _other)] = [with_key(s3.properties())?, with_key(s3.properties())?];
+    let (key, text) = (format!("{}owner", owner_folder(&owner)), Bytes::from("kagami.owner.version=1\n"));
+    let refusal = async |lines: &[(String, String)]| {
+        let (store, before) = (open(lines.to_vec(), &[PATIENT])?, s3.keys(""));
+        let Err(StoreError::Key(problem)) = store.check_key().await else { anyhow::bail!("no refusal") };
+        let errors = [
+            store.get(&key, 100).await.err(),
+            store.get_range(&key, 0..1).await.err(),
+            store.list("").next_page().await.err(),
+            store.put("new", vec![text.clone()]).await.err(),
+            store.delete(std::slice::from_ref(&key)).await.err(),
+        ];
+        assert!(errors.iter().all(|error| *error == Some(problem.clone().into())), "{errors:?}");
+        assert_eq!(s3.keys(""), before);
+        Ok(problem)
+    };
+    s3.put(&key, text.clone());
+    assert_eq!(refusal(&own).await?, KeyProblem::Plain);
+    s3.delete(&key)?;
+
+    // Both find an empty store, and the first write decides.
+    let (first, late) = (open(own.clone(), &[PATIENT])?, open(other.clone(), &[PATIENT])?);
+    late.check_key().await?;
+    first.put(&key, vec![text.clone()]).await?;
+    assert!(matches!(late.put("new", Vec::new()).await, Err(StoreError::Key(KeyProblem::Wrong(Some(_))))));
+    assert!(matches!(refusal(&s3.properties()).await?, KeyProblem::Missing(Some(_))));
+
+    let marker = s3.delete(MARKER)?;
+    assert_eq!(refusal(&s3.properties()).await?, KeyProblem::Missing(None));
+    assert_eq!(refusal(&other).await?, KeyProblem::Wrong(None));
+    let store = open(own, &[PATIENT])?;
+    assert_eq!((store.get(&key, 100).await?, s3.object(MARKER)), (text, None));
+    // Some stores have no conditional write.
+    s3.inject(Rule::of(Fault::Fail(501, "NotImplemented")).call(Call::Put).times(1));
+    store.put("new", Vec::new()).await?;
+    assert_eq!(s3.object(MARKER), Some(marker));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_flipped_segment_costs_only_the_block_that_it_holds() -> Result<()> {
+    let s3 = S3::start()?;
+    let (lines, _folder) = with_key(s3.properties())?;
+    let (objects, built) = (objects(open(lines, &[PATIENT])?), build(0..8, 400 << 10)?);
+    objects.upload(&run(), &built).await?;
+    let trailer = objects.trailer(&run(), built.object).await?;
+    let second = &trailer.blocks[1];
+    s3.flip_bit(&object_key(&run(), &built.object.name), second.stored.start as usize + (100 << 10))?;
+    let memory = objects.read_memory().reserve(4 << 20).await;
+    let read = objects.read_blocks(&run(), &built.object.name, &trailer.blocks, memory).await;
+    assert!(matches!(read, Err(ObjectError::Damaged { offsets, .. }) if offsets == second.offsets));
     Ok(())
 }
 
@@ -209,6 +316,7 @@ async fn a_listing_of_a_directory_continues_after_an_outage() -> Result<()> {
 #[ignore = "needs MinIO"]
 async fn each_call_works_at_minio() -> Result<()> {
     let minio = RealStore::start(Product::Minio).await?;
+    try_each_call_with_a_key(minio.properties()).await?;
     try_bucket(minio.properties()).await
 }
 
@@ -217,6 +325,7 @@ async fn each_call_works_at_minio() -> Result<()> {
 async fn each_call_works_at_azurite_with_a_key_and_with_a_token() -> Result<()> {
     let server = Azurite::start().await?;
     let lines = |secret: &str| azurite::properties(&server.endpoint, secret);
+    try_each_call_with_a_key(lines(&account_key())).await?;
     for secret in [account_key(), sas_token("rwdlc")] {
         try_each_call(lines(&secret)).await?;
         let store = open(lines(&secret), &[PATIENT])?;

@@ -153,6 +153,7 @@ fn change_scenarios() -> Vec<Scenario> {
         "backup-run", 900, Shared, backup_run::run, "`kagami backup run` at Kafka 4.4: a restore, kills, a lost directory, two processes, nightly runs with a wipe, a recreated topic, --keep";
         "backup-accidents", 900, Shared, backup_run::accidents, "a backup holds what a wipe or a deletion took until it is accepted, also with a wrong clock";
         "backup-mishaps", 900, Shared, backup_run::mishaps, "the next run of a backup ends a damaged or full store, an old directory, and a log that has lost its end";
+        "backup-encrypted", 900, Shared, backup_run::encrypted, "a backup with --key-file in each store: all commands, a wrong key, damage, and a script that decrypts the objects";
         "revert", 900, Shared, backup_run::revert::run, "`kagami revert` takes back keys, a group's offsets and ACLs at Kafka 4.4, and `backup dump` equals kcat";
         "chain", 180, Shared, chain::run, "Kafka to Kagami to Kagami, transactions carried along";
         "streams", 360, Shared, streams::run, "Kafka Streams counts words exactly once through a kill; Kafka's tools read our internal topics";

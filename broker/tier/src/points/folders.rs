@@ -33,7 +33,7 @@ async fn folders_in(store: &Store, folder: &str) -> Result<Vec<String>, StoreErr
 }
 
 /// A store may have other people's folders too, which this user may not read.
-async fn cluster_ids(store: &Store) -> Result<Vec<String>, StoreError> {
+pub(crate) async fn cluster_ids(store: &Store) -> Result<Vec<String>, StoreError> {
     let folders = folders_in(store, "").await?;
     let names = folders.iter().map(|folder| folder.trim_end_matches('/'));
     Ok(names.filter(|name| check_cluster_id(name).is_ok()).map(str::to_owned).collect())
@@ -82,6 +82,7 @@ pub async fn catalog(store: &Store, image: &MetadataImage) -> Result<Catalog, St
 
 /// The points of all cluster ids, without the owners that have no point.
 pub async fn whole_catalog(store: &Store) -> Result<Catalog, StoreError> {
+    store.check_key().await?;
     let mut owners = Vec::new();
     for cluster in cluster_ids(store).await? {
         owners.extend(owners_of(store, &cluster).await?);
@@ -96,6 +97,7 @@ pub async fn describe_bucket(
     store: &Store,
     topic: Option<&str>,
 ) -> Result<DescribeRestorePointsResponse, StoreError> {
+    store.check_key().await?;
     let mut response = DescribeRestorePointsResponse::default();
     for cluster in cluster_ids(store).await? {
         let catalog = catalog_of(store, owners_of(store, &cluster).await?).await?;
@@ -111,6 +113,8 @@ pub async fn describe_bucket(
 async fn if_present(store: &Store, key: &str, most_bytes: usize) -> Result<Option<Bytes>, StoreError> {
     match store.get(key, most_bytes).await {
         Err(StoreError::Missing(_)) => Ok(None),
+        // Each caller takes bytes that it cannot decode for a damaged object.
+        Err(StoreError::Damaged { .. }) => Ok(Some(Bytes::new())),
         other => other.map(Some),
     }
 }

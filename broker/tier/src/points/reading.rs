@@ -18,6 +18,7 @@ use super::format::{
 };
 use super::history::History;
 use super::sweep::Needed;
+use crate::objects::UNDECRYPTED;
 use crate::store::{Listing, Page, Store, StoreError};
 
 pub(super) const AT_ONCE: usize = 16;
@@ -58,6 +59,7 @@ async fn get(store: &Store, key: &str, positions: std::ops::Range<u64>) -> Resul
     got.map_err(|error| match error {
         StoreError::Missing(_) => unreadable(key, "the bucket no longer has it"),
         StoreError::TooShort(_) => unreadable(key, "it has become shorter"),
+        StoreError::Damaged { .. } => unreadable(key, UNDECRYPTED),
         other => ReadError::Store(other),
     })
 }

@@ -36,9 +36,18 @@ impl Unusable {
 /// Names each missing permission and key. Any other problem ends the check, because later calls would only repeat it.
 pub async fn check(store: &Store) -> Result<(), Unusable> {
     let folder = format!("{PROBES}{}/", Uuid::new_v4());
-    let mut check =
-        Check { store, keys: NAMES.map(|name| format!("{folder}{name}")), folder, problems: Vec::new() };
+    // The probes hold no secret, and must not decide whether an empty store is encrypted.
+    let raw = store.raw();
+    let mut check = Check {
+        store: &raw,
+        keys: NAMES.map(|name| format!("{folder}{name}")),
+        folder,
+        problems: Vec::new(),
+    };
     check.run().await;
+    if check.problems.is_empty() {
+        check.note(store.check_key().await);
+    }
     if check.problems.is_empty() {
         return Ok(());
     }

@@ -12,6 +12,8 @@ use quick_xml::escape::unescape;
 use quick_xml::events::{BytesText, Event};
 use thiserror::Error;
 
+use super::marker::KeyProblem;
+
 const LONGEST_QUOTE: usize = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +48,8 @@ impl Call {
     }
 }
 
-/// Only `Missing`, `Exists` and `TooShort` say anything about an object. After another error, a PUT may yet take effect.
+/// Only `Missing`, `Exists`, `TooShort` and `Damaged` say anything about an object. After another error, a PUT may yet
+/// take effect.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum StoreError {
     #[error("the object store is unavailable: {0}. Check the store, the network link and {ENDPOINT}")]
@@ -57,6 +60,13 @@ pub enum StoreError {
     Exists(String),
     #[error("the object {0} is shorter than it was")]
     TooShort(String),
+    /// Only in an encrypted store, whose key is known to be right. The wanted bytes before `position` are sound.
+    #[error("the object {object} is damaged: the store's key does not decrypt it")]
+    Damaged { object: String, position: u64 },
+    #[error(transparent)]
+    Key(#[from] KeyProblem),
+    #[error("the object store is full ({0}). Make room there, or raise the bucket's quota")]
+    BucketFull(Said),
     #[error(
         "the object {0} is archived, so the store refuses to read it. Remove the rule that archives the bucket's \
          objects, and bring them back to a storage class that needs no restore"
@@ -209,14 +219,19 @@ impl StoreError {
             StoreError::Unavailable(_)
                 | StoreError::NoIdentity { is_passing: true, .. }
                 | StoreError::DirectoryUnavailable { .. }
-                | StoreError::DirectoryFull(_)
-        )
+        ) || self.is_full()
+    }
+
+    /// The store has answered, and it may be up to the caller to make room.
+    pub(super) fn is_full(&self) -> bool {
+        matches!(self, StoreError::DirectoryFull(_) | StoreError::BucketFull(_))
     }
 
     /// Whether a setting of the broker or of the store is wrong. A refused read may concern only some objects: a rule
     /// archives the older ones, and each object keeps the KMS key of its upload.
     pub fn needs_operator(&self) -> bool {
-        !self.is_passing() && !matches!(self, StoreError::Missing(_) | StoreError::TooShort(_))
+        !self.is_passing()
+            && !matches!(self, StoreError::Missing(_) | StoreError::TooShort(_) | StoreError::Damaged { .. })
     }
 
     /// Adds whose credentials the store has refused.
@@ -341,6 +356,7 @@ impl StoreError {
                 StoreError::KmsKey(said)
             }
             ("AccessDenied" | "AllAccessDisabled", _) => StoreError::Permission { call, said },
+            (_, 507) => StoreError::BucketFull(said),
             // The last two: the bytes were damaged on their way.
             (
                 "InternalError"

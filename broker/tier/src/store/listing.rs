@@ -1,6 +1,7 @@
 //! A listing of a folder, page by page.
 
 use super::directory::Cursor;
+use super::encryption::show_plain;
 use super::{Backend, Call, Store, StoreError};
 
 pub(super) const PAGE_ENTRIES: usize = 1_000;
@@ -8,6 +9,7 @@ pub(super) const PAGE_ENTRIES: usize = 1_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub key: String,
+    /// As a reader sees it, so without what the encryption adds.
     pub size_bytes: u64,
     /// By the store's clock.
     pub modified_ms: i64,
@@ -71,13 +73,22 @@ impl Listing {
         if self.is_over {
             return Ok(None);
         }
+        let is_encrypted = self.store.key(false).await?.is_some();
+        let mut page = self.stored_page().await?;
+        if is_encrypted {
+            show_plain(&mut page);
+        }
+        Ok(Some(page))
+    }
+
+    async fn stored_page(&mut self) -> Result<Page, StoreError> {
         let Listing { store, wanted, token, cursor, is_over } = self;
         match &store.shared.backend {
             Backend::Bucket(bucket) => {
                 let (wanted, asked) = (&*wanted, &*token);
                 let (page, next) = store.patiently(|| bucket.page(wanted, asked.clone())).await?;
                 (*is_over, *token) = (next.is_none(), next);
-                Ok(Some(page))
+                Ok(page)
             }
             Backend::Directory(directory) => {
                 let Wanted { folder, after, is_shallow, page_entries } = &*wanted;
@@ -90,7 +101,7 @@ impl Listing {
                 let (page, next) = listing.await?;
                 (*is_over, wanted.after) = (next.is_over(), Some(next.after().to_owned()));
                 *cursor = Some(next);
-                Ok(Some(page))
+                Ok(page)
             }
         }
     }

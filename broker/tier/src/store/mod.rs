@@ -2,6 +2,7 @@
 //!
 //! Each call has a time limit, and is one try unless the store was opened with `Patience`. It runs on the tier's
 //! runtime, whoever awaits it, and ends when its future is dropped. Keys are relative to the prefix of the store's URL.
+//! With a key file, all objects pass through `encryption`.
 
 mod azure;
 mod bucket;
@@ -12,8 +13,10 @@ mod counters;
 mod credentials;
 mod deletion;
 mod directory;
+mod encryption;
 mod error;
 mod listing;
+mod marker;
 mod patience;
 mod proxy;
 
@@ -32,11 +35,13 @@ use tokio::runtime::Handle;
 
 use self::bucket::Bucket;
 use self::directory::Directory;
+use self::encryption::Keys;
 
 pub use check::{Unusable, check};
 pub use counters::Counters;
 pub use error::{Call, Refusal, Said, StoreError};
 pub use listing::{Entry, Listing, Page};
+pub use marker::{ENCRYPTION_LEVEL, KeyProblem, MARKER, Marker};
 pub use patience::Patience;
 
 pub const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -57,11 +62,14 @@ pub enum OpenError {
 pub struct Store {
     shared: Arc<Shared>,
     patience: Option<Arc<Patience>>,
+    /// It neither encrypts nor asks whether the key fits.
+    is_raw: bool,
 }
 
 struct Shared {
     config: StoreConfig,
     backend: Backend,
+    keys: Keys,
     counters: Arc<Counters>,
     runtime: SideRuntime,
 }
@@ -72,8 +80,9 @@ enum Backend {
 }
 
 impl Store {
-    /// Reads the truststore, and starts the runtime. Connects to nothing.
+    /// Reads the truststore and the key file, and starts the runtime. Connects to nothing.
     pub fn open(config: &StoreConfig) -> Result<Store, OpenError> {
+        let keys = Keys::load(config)?;
         let threads = std::thread::available_parallelism().map_or(2, usize::from).clamp(2, 4);
         let runtime = SideRuntime::new("tier", threads).map_err(OpenError::Threads)?;
         let (handle, counters) = (runtime.handle().clone(), Arc::<Counters>::default());
@@ -86,8 +95,9 @@ impl Store {
             }
         };
         Ok(Store {
-            shared: Arc::new(Shared { config: config.clone(), backend, counters, runtime }),
+            shared: Arc::new(Shared { config: config.clone(), backend, keys, counters, runtime }),
             patience: None,
+            is_raw: false,
         })
     }
 
@@ -102,7 +112,7 @@ impl Store {
 
     /// For a caller whose call must not arrive late.
     pub fn without_retries(&self) -> Store {
-        Store { shared: self.shared.clone(), patience: None }
+        Store { patience: None, ..self.clone() }
     }
 
     /// While `has_begun` holds, a directory without a backup is a share that is not mounted, and no empty store.
@@ -145,18 +155,20 @@ impl Store {
         }
     }
 
-    /// The object appears whole or not at all. None of the parts is copied.
+    /// The object appears whole or not at all. Without encryption, none of the parts is copied.
     pub async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
+        let parts = self.sealed(key, parts).await?;
         self.patiently(|| self.write(key, parts.clone(), true)).await
     }
 
     /// In a bucket, one PUT with `If-None-Match: *`. The store's refusal to replace an object is `Exists`, which
     /// after a retry may be about the caller's own object.
     pub async fn create(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        self.patiently(|| self.write(key, vec![bytes.clone()], false)).await
+        let parts = self.sealed(key, vec![bytes]).await?;
+        self.patiently(|| self.write(key, parts.clone(), false)).await
     }
 
-    /// With other headers than the configured ones.
+    /// With other headers than the configured ones. Only for the probes of `check`, which are never encrypted.
     async fn put_with(&self, headers: &PutHeaders, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         match &self.shared.backend {
             Backend::Bucket(bucket) => self.patiently(|| bucket.put_with(headers, key, bytes.clone())).await,
@@ -176,6 +188,7 @@ impl Store {
 
     /// A missing object is no error. After an error, any of the objects may be gone.
     pub async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
+        self.key(false).await?;
         self.patiently(|| self.delete_once(keys)).await
     }
 
@@ -192,21 +205,37 @@ impl Store {
 
     /// An object that is longer than `most_bytes` is `Unexpected`.
     pub async fn get(&self, key: &str, most_bytes: usize) -> Result<Bytes, StoreError> {
-        self.read(key, None, most_bytes).await
+        match self.key(false).await? {
+            Some(cipher) => Box::pin(self.get_sealed(cipher, key, most_bytes)).await,
+            None => self.read(key, None, most_bytes).await,
+        }
     }
 
     /// Gives exactly these bytes.
     pub async fn get_range(&self, key: &str, positions: Range<u64>) -> Result<Bytes, StoreError> {
-        let length = usize::try_from(positions.end.saturating_sub(positions.start)).unwrap_or(usize::MAX);
+        let length = positions.end.saturating_sub(positions.start);
         if length == 0 {
             return Ok(Bytes::new());
         }
-        let bytes = self.read(key, Some(positions), length).await?;
-        if bytes.len() < length {
-            let url = &self.shared.config.url;
-            return Err(StoreError::TooShort(format!("{}/{}{key}", url.bucket, url.prefix)));
+        let bytes = match self.key(false).await? {
+            Some(cipher) => Box::pin(self.get_sealed_range(cipher, key, positions)).await?,
+            None => self.read_up_to(key, positions).await?,
+        };
+        if (bytes.len() as u64) < length {
+            return Err(StoreError::TooShort(self.full_name(key)));
         }
         Ok(bytes)
+    }
+
+    fn full_name(&self, key: &str) -> String {
+        let url = &self.shared.config.url;
+        format!("{}/{}{key}", url.bucket, url.prefix)
+    }
+
+    /// Gives fewer bytes if the object ends earlier.
+    async fn read_up_to(&self, key: &str, positions: Range<u64>) -> Result<Bytes, StoreError> {
+        let length = usize::try_from(positions.end.saturating_sub(positions.start)).unwrap_or(usize::MAX);
+        self.read(key, Some(positions), length).await
     }
 
     /// All objects below `folder`, which ends with a slash, in the order of their keys.

@@ -26,10 +26,7 @@ impl Patience {
 
     pub(super) fn tries_again(&self, error: Option<&StoreError>, tries: usize, began: Instant) -> bool {
         let mut outage = self.outage.lock();
-        // A full share has answered, and it may be up to the caller to make room.
-        let Some(error) =
-            error.filter(|error| error.is_passing() && !matches!(error, StoreError::DirectoryFull(_)))
-        else {
+        let Some(error) = error.filter(|error| error.is_passing() && !error.is_full()) else {
             *outage = None;
             return false;
         };
@@ -38,5 +35,22 @@ impl Patience {
             (self.tell)(error);
         }
         tries < MOST_TRIES && began.min(*since).elapsed() < self.longest_outage
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::{Call, Refusal};
+
+    #[test]
+    fn a_full_bucket_is_reported_at_once() {
+        let patience = Patience::new(Duration::from_secs(3_600), |_| ());
+        let [full, busy] = [507, 503].map(|status| {
+            StoreError::of(&Refusal { call: Call::Put, path: "/tier/a", status, region: None, body: "" })
+        });
+        assert!(full.to_string().contains("is full") && !full.needs_operator(), "{full}");
+        assert!(!patience.tries_again(Some(&full), 1, Instant::now()));
+        assert!(patience.tries_again(Some(&busy), 1, Instant::now()));
     }
 }

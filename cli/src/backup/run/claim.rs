@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::believed_time::BelievedTime;
 use super::window::Window;
 
-const KEY: &str = "running";
+const KEY: &str = broker::tier::paths::CLAIM;
 const MOST_BYTES: usize = 1 << 20;
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 const LONGEST_WATCH: Duration = Duration::from_secs(30);
@@ -75,7 +75,7 @@ impl Claim {
     pub async fn read(store: &Store) -> Result<Option<Claim>, StoreError> {
         match store.get(KEY, MOST_BYTES).await {
             Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok()),
-            Err(StoreError::Missing(_)) => Ok(None),
+            Err(StoreError::Missing(_) | StoreError::Damaged { .. }) => Ok(None),
             Err(error) => Err(error),
         }
     }

@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use common::config::remote_store::{StoreConfig, StoreKind};
 use common::process::storage::{DirectoryLock, StorageError};
 use common::process_user::is_root;
 use rustix::fs::{FsWord, statfs};
@@ -61,6 +62,21 @@ pub fn check_store(directory: &Path, store: &Path) -> Result<(), Failure> {
         eprintln!("warning: the store {} lies {danger}.", store.display());
     }
     Ok(())
+}
+
+/// A key file that is missing is reported when the store opens.
+pub fn check_key_file(directory: &Path, store: &StoreConfig) -> Result<(), Failure> {
+    let resolved = |path: &Path| look_at(path, |path| path.canonicalize().ok());
+    let Some(file) = store.key_file.as_deref().map(resolved).transpose()?.flatten() else { return Ok(()) };
+    let has_file = |folder: &Path| resolved(folder).map(|it| it.is_some_and(|it| file.starts_with(it)));
+    let problem = if store.url.kind == StoreKind::Directory && has_file(Path::new(&store.url.bucket))? {
+        "the store, so whoever can read the store could decrypt the backup"
+    } else if has_file(directory)? {
+        "the working directory, so the backup would be lost with that directory"
+    } else {
+        return Ok(());
+    };
+    Err(Failure::usage(format!("the key file {} lies inside {problem}. Move the file", file.display())))
 }
 
 /// Each check of a backup passes on these file systems, until the backup is gone.

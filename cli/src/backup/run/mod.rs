@@ -92,6 +92,8 @@ pub struct Arguments {
     /// The store: s3://BUCKET/PREFIX, a directory, or a file with the keys remote.log.store.*.
     #[arg(long, value_name = "STORE")]
     to: PathBuf,
+    #[command(flatten)]
+    _key_file: store_name::KeyFile,
     /// The working directory. It needs room for the compacted topics. If it is lost, the backup continues from the store.
     #[arg(long, value_name = "DIRECTORY")]
     directory: PathBuf,
@@ -180,7 +182,7 @@ struct Job {
 }
 
 impl Job {
-    /// A full bucket answers with an error that may pass. It has just answered reads, so this waits only briefly.
+    /// The store has just answered reads, so this waits only briefly.
     async fn check_store(&self) -> Result<(), Failure> {
         let probed = store_name::open_for_outage(self.store.config(), SHORT_OUTAGE).map_err(refused)?;
         Box::pin(store::check(&probed)).await.map_err(refused)
@@ -199,6 +201,7 @@ impl Job {
         if config.url.kind == StoreKind::Directory {
             directory::check_store(&arguments.directory, Path::new(&config.url.bucket))?;
         }
+        directory::check_key_file(&arguments.directory, &config)?;
         let config = StoreConfig { is_read_only: false, ..config };
         // A process that keeps running tries again by itself, and must report an outage meanwhile.
         let store = match arguments.once {
@@ -224,7 +227,7 @@ impl Job {
 
     /// The store, for the commands that the process prints.
     fn place(&self) -> Place {
-        Place { store: vec![self.arguments.to.clone()], owner: None }
+        Place { store: vec![self.arguments.to.clone()], owner: None, _key_file: store_name::KeyFile }
     }
 
     fn check_command(&self) -> String {

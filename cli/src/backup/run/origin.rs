@@ -4,6 +4,7 @@ use broker::tier::points::account::Account;
 use broker::tier::points::folders::owners_of;
 use broker::tier::points::rebuild::choice::NoChoice;
 use broker::tier::points::rebuild::{FindError, FoundPoint, find};
+use broker::tier::store::StoreError;
 use common::words::{clock, duration};
 
 use super::believed_time::BelievedTime;
@@ -40,8 +41,13 @@ impl Origin {
         if let Some(saved) = saved.as_ref().filter(|saved| saved.store != store) {
             return Err(of_another_store(job, saved));
         }
-        let found = match Claim::read(&job.store).await {
+        let reading = async {
+            job.store.check_key().await?;
+            Claim::read(&job.store).await
+        };
+        let found = match reading.await {
             Ok(found) => found,
+            Err(StoreError::Key(problem)) => return Err(unusable(&problem)),
             // The check names all that is wrong with the store, and not only the first refusal.
             Err(error) if error.needs_operator() => {
                 let checked = Box::pin(broker::tier::store::check(&job.store)).await;
@@ -116,7 +122,17 @@ impl Origin {
     pub fn announcement(&self, job: &Job) -> String {
         let (kafka, store) = (job.kafka.bootstrap(), &job.store.config().url);
         match self {
-            Origin::Nothing => format!("Beginning a backup of {kafka} in {store}."),
+            Origin::Nothing => {
+                let warning = job.store.config().key_file.as_ref().map(|file| {
+                    format!(
+                        "\nThe backup is encrypted with the key in {}. If that key is lost, nobody can restore the \
+                         backup. Keep a copy away from this machine, such as in a password manager, and never in the \
+                         store. See docs/backup/stores.md.",
+                        file.display()
+                    )
+                });
+                format!("Beginning a backup of {kafka} in {store}.{}", warning.unwrap_or_default())
+            }
             Origin::Directory => format!("Continuing the backup of {kafka} in {store}."),
             Origin::Store { time_ms, was_empty, .. } => format!(
                 "The directory was {}. Continuing the backup of {kafka} in {store} from its restore point of {}.",

@@ -38,12 +38,15 @@ const OTHER_WAYS: [&str; 2] = ["cluster_id", "restore"];
 
 #[derive(Args)]
 #[command(mut_arg("at", |at| at.conflicts_with_all(OTHER_WAYS)))]
+#[command(mut_arg(store_name::KeyFile::ID, |key| key.conflicts_with_all(OTHER_WAYS)))]
 pub struct Rebuild {
     /// After all nodes are lost: make this controller the only voter, with a restore point from this store. That is
     /// an s3:// or az:// URL, a directory, or a broker's properties file. May be repeated: later ones win.
     #[arg(long, value_name = "STORE", group = "identity")]
     #[arg(conflicts_with_all = ["ignore_formatted", "broker", "lost_broker"])]
     rebuild_from: Vec<PathBuf>,
+    #[command(flatten)]
+    _key_file: store_name::KeyFile,
     /// With --rebuild-from, if several clusters have written to the bucket: the owner whose point is taken.
     #[arg(long, value_name = "ID", allow_hyphen_values = true, conflicts_with_all = OTHER_WAYS)]
     owner: Option<String>,
@@ -100,7 +103,7 @@ impl Rebuild {
         users: FirstUsers,
         dry_run: bool,
     ) -> Result<(), Failure> {
-        let Rebuild { rebuild_from, mut owner, point, at, brokers, replication_factor } = self;
+        let Rebuild { rebuild_from, mut owner, point, at, brokers, replication_factor, .. } = self;
         let store = Store::open(&store_in(&rebuild_from, "--rebuild-from")?).map_err(refused)?;
         let point = point.or(Box::pin(at.in_store(&store, &mut owner)).await?);
         let brokers = brokers.into_iter().map(BrokerId).collect();

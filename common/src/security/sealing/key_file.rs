@@ -13,6 +13,7 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::keys::{KeyId, KeysError, MasterKeys, Salt, SealError, take_key};
+use super::stream::Seed;
 use crate::config::definition::split_list;
 use crate::config::{ConfigError, Properties};
 
@@ -182,7 +183,15 @@ fn sync_directory_of(path: &Path) -> io::Result<()> {
 }
 
 pub fn new_salt() -> Result<Salt, SealError> {
-    let mut salt = Salt::default();
-    SystemRandom::new().fill(&mut salt).map_err(|_| SealError::NoRandom)?;
-    Ok(salt)
+    random_bytes()
+}
+
+pub fn new_seed() -> Result<Seed, SealError> {
+    random_bytes()
+}
+
+fn random_bytes<const LENGTH: usize>() -> Result<[u8; LENGTH], SealError> {
+    let mut bytes = [0; LENGTH];
+    SystemRandom::new().fill(&mut bytes).map_err(|_| SealError::NoRandom)?;
+    Ok(bytes)
 }

@@ -144,9 +144,12 @@ impl MasterKey {
     }
 
     fn data_key(&self, salt: &[u8]) -> Option<LessSafeKey> {
-        const PURPOSE: &[&[u8]] = &[b"kagami sealed value"];
+        self.derive(salt, b"kagami sealed value")
+    }
+
+    fn derive(&self, salt: &[u8], purpose: &[u8]) -> Option<LessSafeKey> {
         let extracted = hkdf::Salt::new(hkdf::HKDF_SHA256, salt).extract(&self.bytes);
-        let key = UnboundKey::from(extracted.expand(PURPOSE, &AES_256_GCM).ok()?);
+        let key = UnboundKey::from(extracted.expand(&[purpose], &AES_256_GCM).ok()?);
         Some(LessSafeKey::new(key))
     }
 
@@ -213,6 +216,10 @@ impl MasterKeys {
     /// The key that seals comes first.
     pub fn ids(&self) -> impl Iterator<Item = KeyId> + '_ {
         self.0.iter().map(|key| key.id)
+    }
+
+    pub(super) fn derive(&self, id: KeyId, salt: &[u8], purpose: &[u8]) -> Option<LessSafeKey> {
+        self.0.iter().find(|key| key.id == id)?.derive(salt, purpose)
     }
 
     pub fn seal(&self, place: Place<'_>, secret: &Secret, salt: Salt) -> Result<String, SealError> {

@@ -4,10 +4,11 @@
 mod key_file;
 mod keys;
 mod stored;
+pub mod stream;
 
 pub use key_file::{
-    KEYS_FILE, KEYS_VARIABLE, KeyFileError, add_key, load, new_key, new_salt, promote_key, read_file,
-    remove_key,
+    KEYS_FILE, KEYS_VARIABLE, KeyFileError, add_key, load, new_key, new_salt, new_seed, promote_key,
+    read_file, remove_key,
 };
 pub use keys::{KeyId, KeysError, MasterKeys, OpenError, Place, Salt, SealError, Sealing};
 pub use stored::{ConfigOpenError, sealings, sealings_of_users};

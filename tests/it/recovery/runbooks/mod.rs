@@ -249,6 +249,11 @@ async fn the_runbook_of_a_backup_that_has_stopped_makes_its_check_pass() -> Resu
 }
 
 #[tokio::test]
+async fn the_runbook_of_an_attacked_backup_verifies_an_earlier_state_and_begins_anew() -> Result<()> {
+    Operator::start(ClusterSpec::new(1, 1)).await?.follow("backup-attacked").await
+}
+
+#[tokio::test]
 async fn case_40_runbook_node_down() -> Result<()> {
     let mut operator = Operator::start(ClusterSpec::new(1, 2)).await?;
     operator.stage.berlin.client.create_topic(TOPIC, 1, 2, &[]).await?;

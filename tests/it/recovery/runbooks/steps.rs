@@ -59,6 +59,17 @@ impl Operator {
                     format!("backup run --from {} --to {PARIS} --directory data --once", paris.bootstrap());
                 sites.kagami(&line).await?;
             }
+            ["somebody", "empties", "the", "store", ..] => {
+                fs::rename(sites.directory().join(PARIS), sites.directory().join("rescued"))?;
+                fs::create_dir(sites.directory().join(PARIS))?;
+            }
+            ["paris", "gets", "a", "new", "backup"] => {
+                fs::create_dir(sites.directory().join("paris-2"))?;
+                let from = paris.bootstrap();
+                sites
+                    .kagami(&format!("backup run --from {from} --to paris-2 --directory data-2 --once"))
+                    .await?;
+            }
             ["berlin", "creates", "a", "topic"] => {
                 berlin.client.create_topic("new", 1, 1, &[]).await?;
             }

@@ -2,6 +2,7 @@
 
 mod accidents;
 mod cases;
+mod encrypted;
 mod mishaps;
 mod month;
 pub mod revert;
@@ -15,6 +16,7 @@ use anyhow::{Context, Result, ensure};
 
 pub use self::accidents::run as accidents;
 pub use self::cases::{run, small_disk};
+pub use self::encrypted::run as encrypted;
 pub use self::mishaps::run as mishaps;
 pub use self::month::run as month;
 pub use self::secured::run as secured;

@@ -74,6 +74,7 @@ pub const TARGETS: &[TargetEntry] = &[
     TargetEntry { name: "object-block", make: || Box::new(object_store::CompressedBlocks) },
     TargetEntry { name: "object-trailer", make: || Box::new(object_store::Trailers) },
     TargetEntry { name: "object-texts", make: || Box::new(object_store::Texts) },
+    TargetEntry { name: "encrypted-object", make: || Box::new(object_store::EncryptedObjects::default()) },
     TargetEntry { name: "restore-point", make: || Box::new(restore_point::RestorePoints) },
     TargetEntry { name: "quorum-store", make: || Box::new(quorum_store::QuorumStore::new()) },
 ];

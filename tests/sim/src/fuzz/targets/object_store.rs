@@ -6,10 +6,13 @@ use broker::log::ProducerState;
 use broker::tier::format::{BuiltObject, FOOTER_BYTES, ObjectBuilder, Trailer, unpack};
 use broker::tier::owner_object::OwnerObject;
 use broker::tier::paths::{self, Place};
-use broker::tier::store::{Call, Refusal, StoreError};
+use broker::tier::store::{Call, Marker, Refusal, StoreError};
+use bytes::Bytes;
 use common::config::remote_store::StoreUrl;
 use common::ids::{LeaderEpoch, MetadataOffset, Offset, OwnerId, RunId, Term};
 use common::metadata::tier::{Owner, Run};
+use common::security::sealing::MasterKeys;
+use common::security::sealing::stream::{self, ObjectKey};
 use protocol::record_batch::{BatchBuilder, EndTxnMarker};
 
 use crate::fuzz::{Target, Trail, bound};
@@ -99,6 +102,54 @@ impl Target for CompressedBlocks {
         if let Ok(batches) = unpack(&input.to_vec().into(), std::slice::from_ref(&block)) {
             trail.accept();
             assert_eq!(batches.len() as u64, block.batch_bytes(), "a block has the length of its trailer");
+        }
+        trail
+    }
+}
+
+/// The objects of an encrypted store, and its marker.
+pub struct EncryptedObjects(ObjectKey);
+
+impl Default for EncryptedObjects {
+    fn default() -> EncryptedObjects {
+        let keys = MasterKeys::parse(&format!("{}=", "A".repeat(43))).expect("a key");
+        EncryptedObjects(ObjectKey::all_of(&keys).remove(0))
+    }
+}
+
+impl Target for EncryptedObjects {
+    fn seeds(&self) -> Vec<Vec<u8>> {
+        let sealed =
+            |size| self.0.seal("owner", &[vec![7; size].into()], &[1; _]).expect("an object").to_vec();
+        [0, 9, 4_040, 9_000]
+            .map(sealed)
+            .into_iter()
+            .chain([Marker::encode(self.0.id()).into_bytes()])
+            .collect()
+    }
+
+    fn bound_bytes(&self, input: &[u8]) -> usize {
+        bound(16 << 10, 4, input)
+    }
+
+    fn longest_input_bytes(&self) -> usize {
+        16 << 10
+    }
+
+    fn run(&mut self, input: &[u8]) -> Trail {
+        let (mut trail, stored) = (Trail::default(), Bytes::copy_from_slice(input));
+        trail.note(matches!(Marker::decode(input), Marker::Of(_)));
+        for positions in [0..u64::MAX, 3..4_040, 4_040..4_041, 8_000..9_001, u64::MAX - 1..u64::MAX] {
+            let span = stream::span(&positions);
+            let [start, end] = [span.start, span.end].map(|place| place.min(input.len() as u64) as usize);
+            let opened = self.0.open("owner", input, stored.slice(start..end), &positions);
+            trail.note(opened.is_ok());
+            let Ok(plain) = opened else { continue };
+            assert!(plain.iter().all(|byte| *byte == 7), "only what was sealed opens");
+            if positions.start == 0 {
+                trail.accept();
+                assert_eq!(stream::plain_bytes(input.len() as u64), Some(plain.len() as u64));
+            }
         }
         trail
     }
