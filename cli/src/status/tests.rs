@@ -336,12 +336,11 @@ fn finding_codes(status: &Status) -> Vec<String> {
 
 #[test]
 fn a_cluster_whose_old_source_has_taken_over_again_sends_its_clients_away() {
-    let reasons = [ReasonCode::SourceTakesWrites, ReasonCode::TakenBack]
-        .map(|code| Reason::new(code, "").of_topic("orders"));
+    let reasons = [Reason::new(ReasonCode::TakenBack, "").of_topic("orders")];
     let mut part = with_reasons(vec![PartitionDetail { writable: true, ..copying() }], &reasons);
     part.mirror.source_bootstrap = Some("paris-1:9092".into());
     let mut status = judged(report(&[part]));
-    assert_eq!(finding_codes(&status), ["source_takes_writes"]);
+    assert_eq!(finding_codes(&status), ["taken_back"]);
     let page = page::text(&status);
     for words in [
         "TAKEN OVER by paris",
