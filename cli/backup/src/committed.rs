@@ -33,6 +33,7 @@ pub struct OwnedRow {
     pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
+#[expect(async_fn_in_trait, reason = "the command reads a log in one task")]
 pub trait Log {
     /// The piece begins at this offset. `None`: the log ends there.
     async fn piece_from(&mut self, from: i64) -> Result<Option<Piece>, Failure>;

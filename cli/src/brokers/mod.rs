@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use cli_support::arguments::rate;
 use cli_support::failure::{self, Failure};
 use cli_support::session::Session;
 use cli_support::target::ServerTarget;
@@ -240,18 +241,4 @@ async fn carry_out(
         moves::end_throttle(session).await?;
     }
     moves::elect(session, &watched).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_rate_is_a_positive_number_with_an_optional_unit() {
-        assert_eq!(["7", "500kB", "50MB"].map(rate), [Ok(7), Ok(500_000), Ok(50_000_000)]);
-        assert_eq!(["1.5MB", "50MiB"].map(rate), [Ok(1_500_000), Ok(50 << 20)]);
-        for wrong in ["", "0", "-1", "MB", "1,5MB", "5Mb", "9999999999999GB"] {
-            assert!(rate(wrong).is_err(), "{wrong}");
-        }
-    }
 }

@@ -10,6 +10,7 @@ use cli_support::admin::history::Command;
 use cli_support::admin::{text, was_found};
 use cli_support::arguments::key_values;
 use cli_support::failure::Failure;
+use cli_support::mirror::alteration::protects_records;
 use cli_support::mirror::check::connection::check_change;
 use cli_support::mirror::choice::{MirrorChoice, list_mirrors};
 use cli_support::mirror::wish::is_connection_key;
@@ -82,7 +83,7 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
     let mirror = arguments.mirror.name(&mut session).await?;
     let consent = Consent { dry_run: arguments.dry_run, yes: arguments.yes };
     let changes_connection = changes.keys().any(|key| is_connection_key(key));
-    if changes_connection || changes.keys().any(|key| exclusion::protects_records(key)) {
+    if changes_connection || changes.keys().any(|key| protects_records(key)) {
         // No broker tries an address or a list that the controller would refuse.
         exclusion::validate(&mut session, &mirror, &changes).await?;
     }

@@ -156,7 +156,7 @@ pub async fn resume(session: &mut Session, mirror: &str, command: &Command) -> R
         return confirm_resume(session, mirror, &command).await;
     }
     Resumption::count(session, mirror, false).await.check(&session.site().flags(), mirror)?;
-    resumption(mirror, &command).start(session).await
+    resumption(mirror, &command).start(session).await.map(drop)
 }
 
 /// For a mirror that is not paused. The entry stops a pause that is still on its way (ADR 43). The command must have
@@ -166,7 +166,7 @@ async fn confirm_resume(session: &mut Session, mirror: &str, command: &Command) 
     if command.note().history_seen < 0 {
         return Ok(());
     }
-    resumption(mirror, command).start(session).await
+    resumption(mirror, command).start(session).await.map(drop)
 }
 
 fn resumption(mirror: &str, command: &Command) -> Operation {

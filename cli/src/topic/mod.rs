@@ -11,7 +11,8 @@ mod tier;
 
 use clap::Subcommand;
 use cli_support::admin::metadata::metadata;
-use cli_support::admin::topic_configs;
+use cli_support::admin::topic_configs::{self, TOPIC_RESOURCE};
+use cli_support::arguments::key_values;
 use cli_support::failure::Failure;
 use cli_support::output;
 use cli_support::session::Session;

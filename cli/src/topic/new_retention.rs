@@ -11,7 +11,6 @@ use common::words::some_of;
 use kagami_mirror::status::past_retention::{PastRetention, Share};
 use serde_json::json;
 
-use super::configs;
 use super::contents::{EARLIEST, offsets_since};
 
 const RETENTION_MS: &str = "retention.ms";

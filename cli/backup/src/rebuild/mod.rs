@@ -9,7 +9,6 @@ use broker_tier::past_retention;
 use broker_tier::points::rebuild::losses::{Losses, leave_out_lost};
 use broker_tier::points::rebuild::{FoundPoint, defaults, find, whole_point};
 use broker_tier::store::Store;
-use clap::Args;
 use cli_support::failure::Failure;
 use cli_support::first_users::FirstUsers;
 use cli_support::terminal::Progress;
