@@ -8,7 +8,8 @@
 //! - `nodes` starts both nodes behind mutual TLS, `preflight` names missing permissions, and `mirror` makes the mirror
 //!   follow the command line, which is in `choice`.
 //! - `watch` orders a point when the copy has caught up (`readiness`), and reports changes (`problems`, `missed`).
-//!   `renewal` copies a topic anew, `retention` applies `--keep`, and `repair` uploads lost objects again.
+//!   The `schedule` says when. `renewal` copies a topic anew, `retention` applies `--keep`, and `repair` uploads lost
+//!   objects again.
 //! - `tending` holds the topics of incidents (`holding`), and deletes the points that have left the `window`, by a
 //!   `believed_time` (ADR 176).
 //!
@@ -31,6 +32,7 @@ mod readiness;
 mod renewal;
 mod repair;
 mod retention;
+mod schedule;
 mod tending;
 mod watch;
 mod window;

@@ -32,64 +32,19 @@ use super::missed::Ledger;
 use super::nodes::Nodes;
 use super::problems::Problems;
 use super::readiness::{self, Wait};
+use super::schedule::{
+    LONG_PAUSE, Orders, POINT_PATIENCE, SHORT_PAUSE, Signs, Standstill, Tendings, Timer, tending_pause,
+};
 use super::{Job, MIRROR, mend_owner, mirror, refused, renewal, repair, retention, tending};
 use crate::points::acceptances::{Acceptances, matching};
 use crate::points::reading::Judged;
 
-/// Between two steps, at the start and later.
-const SHORT_PAUSE: Duration = Duration::from_millis(250);
-const LONG_PAUSE: Duration = Duration::from_secs(10);
-/// `--once` gives up after so long without progress, or earlier if it knows of a problem.
-const LONGEST_STANDSTILL: Duration = Duration::from_secs(3_600);
-/// Each tending reads all points, and lists all objects.
-const LONGEST_TENDING_PAUSE_MS: i64 = 3_600_000;
-/// The pause is at least so many times the length of a tending.
-const TENDING_REST: u32 = 10;
 const SETTLING_POINTS: usize = 3;
 const SETTLING_PAUSE: Duration = Duration::from_secs(2);
-/// Longer than the broker tries to write a point.
-const POINT_PATIENCE: Duration = Duration::from_secs(330);
 
 const SWEEP_INTERVAL: &str = "remote.log.sweep.interval.ms";
 const IF_FULL: &str = "If the store is full, add space, or shrink the backup with --delete-older-records and either \
     --exclude, a shorter --window or a shorter --keep";
-
-/// When regular work is due next.
-struct Timer(Instant);
-
-impl Timer {
-    fn is_due(&mut self, pause: Duration) -> bool {
-        let is_due = Instant::now() >= self.0;
-        if is_due {
-            self.0 = Instant::now() + pause;
-        }
-        is_due
-    }
-}
-
-/// When one of these changes, the store is tended at once.
-#[derive(PartialEq)]
-struct Signs {
-    wipes: Vec<(TopicId, MetadataOffset)>,
-    /// All topics of the newest point, each with whether Kafka has deleted it and the point has all of it.
-    topics: Vec<(TopicId, bool)>,
-    acceptances: Vec<String>,
-    has_damage: bool,
-    is_store_failing: bool,
-}
-
-impl Signs {
-    /// A new topic or the end of a trouble is no reason to tend.
-    fn covers(&self, now: &Signs) -> bool {
-        let (before, after) = (BTreeSet::from_iter(&self.topics), BTreeSet::from_iter(&now.topics));
-        before.is_subset(&after)
-            && after.difference(&before).all(|(_, is_deleted)| !is_deleted)
-            && now.wipes.iter().all(|wipe| self.wipes.contains(wipe))
-            && now.acceptances.iter().all(|key| self.acceptances.contains(key))
-            && now.has_damage <= self.has_damage
-            && now.is_store_failing <= self.is_store_failing
-    }
-}
 
 /// The newest point, and how many topics Kafka has deleted.
 fn news_of(image: &MetadataImage) -> (Option<MetadataOffset>, usize) {
@@ -110,9 +65,7 @@ pub struct Watch<'a> {
     newest: Option<(i64, Summary)>,
     /// The topics of which Kafka has deleted records before a point had them.
     missed: BTreeSet<String>,
-    /// What the last tending has seen, and when the next is due anyway.
-    tended: Option<Signs>,
-    tending_at: Instant,
+    tendings: Tendings,
     acceptances: (Timer, Vec<String>),
     reads_all: bool,
     has_lost_objects: bool,
@@ -121,9 +74,7 @@ pub struct Watch<'a> {
     most_offsets: i64,
     /// Since then all copies have what Kafka had at the start.
     current_since: Option<Instant>,
-    /// Ordered points have fallen short, so the next order waits.
-    order_at: Instant,
-    order_pause: Duration,
+    orders: Orders,
     retentions: Timer,
     may_shorten: bool,
 }
@@ -147,17 +98,15 @@ impl<'a> Watch<'a> {
             ledger: Ledger::default(),
             newest: None,
             missed: BTreeSet::new(),
-            tended: None,
-            tending_at: Instant::now(),
-            acceptances: (Timer(Instant::now()), Vec::new()),
+            tendings: Tendings::default(),
+            acceptances: (Timer::default(), Vec::new()),
             reads_all: job.arguments.read_data,
             has_lost_objects: false,
             unrepaired: BTreeSet::new(),
             most_offsets: 0,
             current_since: None,
-            order_at: Instant::now(),
-            order_pause: SHORT_PAUSE,
-            retentions: Timer(Instant::now()),
+            orders: Orders::new(job.began.elapsed()),
+            retentions: Timer::default(),
             may_shorten: job.arguments.delete_older_records,
         })
     }
@@ -258,6 +207,10 @@ impl<'a> Watch<'a> {
         Ok(())
     }
 
+    fn now(&self) -> Duration {
+        self.job.began.elapsed()
+    }
+
     fn signs(&self) -> Signs {
         let summary = self.newest.as_ref().map(|(_, summary)| summary);
         let watch = summary.and_then(|summary| summary.watch.as_ref());
@@ -281,26 +234,19 @@ impl<'a> Watch<'a> {
     }
 
     async fn tend_if_due(&mut self) -> Result<(), Failure> {
-        if self.acceptances.0.is_due(self.job.arguments.every) {
+        if self.acceptances.0.is_due(self.now(), self.job.arguments.every) {
             self.acceptances.1 =
                 Acceptances::read(&self.job.store).await.map_err(refused)?.0.into_keys().collect();
         }
-        let (signs, began) = (self.signs(), Instant::now());
-        if self.tended.as_ref().is_some_and(|tended| tended.covers(&signs)) && began < self.tending_at {
-            self.tended = Some(signs);
+        let (signs, began) = (self.signs(), self.now());
+        if !self.tendings.is_due(signs, began) {
             return Ok(());
         }
-        let (every_ms, asked_ms) =
-            (ms(self.job.arguments.every), self.job.arguments.overridden(SWEEP_INTERVAL)?);
-        let pause_ms = asked_ms
-            .unwrap_or(LONGEST_TENDING_PAUSE_MS)
-            .min(self.job.window().ms / 4)
-            .min(every_ms.saturating_mul(100));
-        let tended = Box::pin(self.tend(None)).await;
+        let Job { arguments, .. } = self.job;
         let pause =
-            if tended.is_ok() { Duration::from_millis(pause_ms.unsigned_abs()) } else { Duration::ZERO };
-        (self.tended, self.tending_at) =
-            (Some(signs), Instant::now() + pause.max(began.elapsed() * TENDING_REST));
+            tending_pause(arguments.overridden(SWEEP_INTERVAL)?, self.job.window().ms, arguments.every);
+        let tended = Box::pin(self.tend(None)).await;
+        self.tendings.ended((began, self.now()), tended.is_ok().then_some(pause));
         tended.map(drop)
     }
 
@@ -336,42 +282,39 @@ impl<'a> Watch<'a> {
 
     /// Only `--once` gives up.
     async fn catch_up(&mut self, look_pause: Duration) -> Result<(), Failure> {
-        let (mut progress, mut position, mut moved_at) = (Progress::begin(), 0, Instant::now());
-        let [mut looks, mut lines] =
-            [look_pause, Duration::from_secs(2)].map(|it| Timer(Instant::now() + it));
+        let (mut progress, mut standstill) = (Progress::begin(), Standstill::new(self.now()));
+        let [mut looks, mut lines] = [look_pause, Duration::from_secs(2)].map(|it| Timer(self.now() + it));
         let mut line = "Waiting for Kafka.".to_owned();
         loop {
             let mut failure = None;
             match Box::pin(self.try_point()).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(wait)) => {
-                    if wait.position >= 0 && wait.position != position {
-                        (position, moved_at) = (wait.position, Instant::now());
-                    }
+                    standstill.note(wait.position, self.now());
                     line = wait.line;
                 }
                 Err(why) => failure = Some(why),
             }
             // A log must not get a line each second for days.
-            if lines.is_due(if std::io::stderr().is_terminal() { Duration::ZERO } else { LONG_PAUSE }) {
+            let line_pause = if std::io::stderr().is_terminal() { Duration::ZERO } else { LONG_PAUSE };
+            if lines.is_due(self.now(), line_pause) {
                 progress.show(&line);
             }
-            if looks.is_due(look_pause) {
+            if looks.is_due(self.now(), look_pause) {
                 self.problems.look(self.nodes, failure.as_ref()).await;
                 // A copy that never catches up must not keep the store from shrinking, or an incident from being held.
                 if !self.job.arguments.once {
                     let _ = Box::pin(self.tend_if_due()).await;
-                } else if self.problems.has(Bearing::Hinders(Place::Store)) && self.tended.is_none() {
-                    self.tended = Some(self.signs());
+                } else if self.problems.has(Bearing::Hinders(Place::Store))
+                    && self.tendings.is_first(self.signs())
+                {
                     let _ = Box::pin(self.tend(None)).await;
                 }
             }
-            let patience = if self.problems.exist() {
-                self.job.arguments.every.max(2 * LONG_PAUSE)
-            } else {
-                LONGEST_STANDSTILL
-            };
-            if self.job.arguments.once && moved_at.elapsed() > patience {
+            if self.job.arguments.once
+                && let Some(patience) =
+                    standstill.exceeded(self.now(), self.problems.exist(), self.job.arguments.every)
+            {
                 self.problems.print(|_| true);
                 // The other topics should not lose their backup too.
                 let _ = self.order_point().await;
@@ -512,10 +455,10 @@ impl<'a> Watch<'a> {
         // A Kafka that does not answer must not hold up the report of just that.
         let has_kafka =
             look.head.source_error.is_none() && !look.partitions.iter().any(|it| it.source_silent);
-        if has_kafka && self.retentions.is_due(self.job.arguments.every) {
+        if has_kafka && self.retentions.is_due(self.now(), self.job.arguments.every) {
             let sessions = (&mut self.local, &mut self.kafka);
             let applied = Box::pin(retention::apply(self.job, self.nodes, sessions, self.may_shorten)).await;
-            applied.inspect_err(|_| self.retentions = Timer(Instant::now()))?;
+            applied.inspect_err(|_| self.retentions = Timer::default())?;
             self.may_shorten = false;
         }
         Ok(look)
@@ -548,16 +491,12 @@ impl<'a> Watch<'a> {
         Box::pin(mirror::add_missing(self.job, self.nodes, &mut self.local, &mut self.kafka)).await.map(drop)
     }
 
-    /// An order that does not help must not fill the list of points, so the pauses grow up to `--every`.
     async fn order_point_unless_resting(&mut self) -> Result<bool, Failure> {
-        if Instant::now() < self.order_at {
+        if self.orders.is_resting(self.now()) {
             return Ok(false);
         }
         let ordered = self.order_point().await;
-        let is_repeated = self.order_at.elapsed() < 2 * POINT_PATIENCE;
-        self.order_pause =
-            if is_repeated { self.order_pause * 2 } else { SHORT_PAUSE }.min(self.job.arguments.every);
-        self.order_at = Instant::now() + self.order_pause;
+        self.orders.ended(self.now(), self.job.arguments.every);
         ordered.map(|()| true)
     }
 
