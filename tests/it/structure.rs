@@ -494,7 +494,7 @@ fn only_one_module_reads_our_own_sentences() {
 fn the_frozen_part_of_the_command_does_not_use_the_stored_switchover() {
     let mut wrong = sources("cli");
     wrong.retain(|source| {
-        let is_below = ["level2", "preflight", "history_order", "pair"]
+        let is_below = ["preflight", "history_order", "pair"]
             .iter()
             .any(|name| source.path.starts_with(&format!("cli/src/mirror/{name}/")));
         let mut used =
@@ -502,17 +502,6 @@ fn the_frozen_part_of_the_command_does_not_use_the_stored_switchover() {
         is_below && used.any(|path| path.len() > 1 && path[..2] == ["mirror", "switchover"])
     });
     assert!(wrong.is_empty(), "{:?}", Vec::from_iter(wrong.iter().map(|source| &source.path)));
-}
-
-#[test]
-fn only_a_switchover_without_stored_operations_uses_the_code_for_level_2() {
-    let users_of = |module: &str| {
-        let mut users = sources("cli");
-        users.retain(|source| paths(&source.code).iter().flatten().any(|part| part == module));
-        Vec::from_iter(users.into_iter().map(|source| source.path))
-    };
-    assert_eq!(users_of("level2"), ["cli/src/mirror/switchover/by_command.rs"]);
-    assert_eq!(users_of("by_command"), ["cli/src/mirror/switchover/mod.rs"]);
 }
 
 /// The reader knows that an empty answer proves nothing (ADR 77).

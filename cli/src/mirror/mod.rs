@@ -21,7 +21,6 @@ pub mod failover;
 mod group_offsets;
 mod history;
 pub mod history_order;
-mod level2;
 pub mod missing;
 mod older;
 mod pair;

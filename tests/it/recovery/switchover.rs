@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use common::metadata::features::METADATA_FEATURE;
 use kagami_tests::client::{text, topic_name};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::group_offset::GroupOffset;
@@ -12,13 +11,12 @@ use kagami_tests::process::Outcome;
 use kagami_tests::proxy::Link;
 use kagami_tests::sites::{BERLIN, PARIS, Running, Sites};
 use kagami_tests::transactional::{Producer, Version, read_to_end};
-use protocol::ErrorCode;
+use protocol::messages::CreatePartitionsRequest;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use protocol::messages::update_features_request::FeatureUpdateKey;
-use protocol::messages::{CreatePartitionsRequest, UpdateFeaturesRequest};
-use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, TopicToFence};
+use protocol::mirror::{AlterFenceRequest, AlterFenceResponse, CommandNote};
 use protocol::outcome::first_error;
+use protocol::{ErrorCode, Response};
 
 use super::status::next_commands;
 use super::{DR, Stage};
@@ -31,28 +29,21 @@ const TO_BERLIN: &str = "mirror switchover --cluster berlin --from paris --max-p
 const TO_PARIS: &str = "mirror switchover --cluster paris --from berlin --max-pause 80s";
 const FENCED: &str = "switchover.step@2";
 const DRAINED: &str = "switchover.step@3";
+/// These two are at the broker that drives the half of the copy.
 const SEALED: &str = "switchover.before@TakeOver";
-/// At the broker that drives the half of the copy.
 const COPY_IS_READY: &str = "switchover.turn@ready";
 const TAKEN_OVER: &str = "switchover.step@4";
+/// At the broker that drives the half of the source.
+const SOURCE_IS_SEALED: &str = "switchover.turn@sealed";
+/// The changes of a switchover, in their order.
+const CHANGES: [FenceAction; 5] =
+    [FenceAction::Set, FenceAction::Close, FenceAction::Expect, FenceAction::Seal, FenceAction::TakeOver];
 
 /// With a short session, a busy machine fences brokers, and step 1 refuses.
 async fn stage(brokers_at_paris: i32) -> Result<Stage> {
     let spec = |brokers| ClusterSpec::new(1, brokers).with("broker.session.timeout.ms", "9000");
     // A stall must not shrink the ISR just before a test kills the leader.
     Stage::start(spec(brokers_at_paris).with("replica.lag.time.max.ms", "30000"), spec(1)).await
-}
-
-/// Paris stores no operations, so the command takes the steps itself.
-async fn stage_of_two_levels() -> Result<Stage> {
-    const UNSAFE_DOWNGRADE: i8 = 3;
-    let mut stage = stage(1).await?;
-    let update = FeatureUpdateKey::default().with_feature(text(METADATA_FEATURE));
-    let update = update.with_max_version_level(2).with_upgrade_type(UNSAFE_DOWNGRADE);
-    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-    let answer = stage.paris.client.call_any(request.into(), 1).await?;
-    ensure!(first_error(&answer).is_none(), "{answer:?}");
-    Ok(stage)
 }
 
 async fn held_at(stage: &Stage, place: &str, line: &str) -> Result<Running> {
@@ -68,6 +59,68 @@ async fn killed_at(stage: &Stage, place: &str, line: &str) -> Result<()> {
     running.signal("KILL")?;
     running.finish().await?;
     stage.sites.faults().release(place)
+}
+
+/// Gives the command when the source has sealed its fence, and before berlin takes over.
+async fn held_after_seal(stage: &Stage, line: &str) -> Result<Running> {
+    let copy = stage.berlin.faults(1);
+    copy.hold(SEALED)?;
+    let mut running = stage.sites.spawn(line)?;
+    running.await_text("log ends are equal").await?;
+    copy.reached(SEALED).await.map(|()| running)
+}
+
+async fn alter_fence(side: &mut Side, request: AlterFenceRequest) -> Result<AlterFenceResponse> {
+    match side.client.call_any(request.clone().into(), 0).await? {
+        Response::AlterFence(answer) if answer.error_code == 0 => Ok(answer),
+        other => bail!("{request:?}: {other:?}"),
+    }
+}
+
+/// Sends these changes as the command of 0.7.0 did where it took the steps itself. So no operation owns the fence.
+async fn leave_fence(
+    (source, source_name): (&mut Side, &str),
+    (copy, copy_name): (&mut Side, &str),
+    topic: &str,
+    changes: &[FenceAction],
+) -> Result<()> {
+    let end = source.end(topic, 0).await?;
+    copy.await_end(topic, 0, end).await?;
+    let topic_id = source.client.topic_id(topic).await?;
+    let look = AlterFenceRequest {
+        mirror_name: text(DR),
+        topics: vec![TopicToFence { name: topic_name(topic), topic_id, leader_epoch: -1 }],
+        command: CommandNote { id: uuid::Uuid::new_v4(), verb: text("switchover"), ..Default::default() },
+        ..Default::default()
+    };
+    let source_id = alter_fence(source, look.clone()).await?.cluster_id;
+    let copy_id = alter_fence(copy, look.clone()).await?.cluster_id;
+    let (mut version, mut ticket) = (-1, -1);
+    for &action in changes {
+        let (side, peer_id, peer_name) = match action {
+            FenceAction::Set | FenceAction::Close | FenceAction::Seal => (&mut *source, &copy_id, copy_name),
+            _ => (&mut *copy, &source_id, source_name),
+        };
+        let request = AlterFenceRequest {
+            action,
+            peer_cluster_id: peer_id.clone(),
+            peer_name: text(peer_name),
+            version,
+            ticket,
+            duration_ms: if action == FenceAction::Set { 600_000 } else { 0 },
+            ..look.clone()
+        };
+        match &alter_fence(side, request).await?.topics[0].fence {
+            Some(mark) if action == FenceAction::Expect => ticket = mark.version,
+            Some(fence) => version = fence.version,
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+async fn leave_fence_at_paris(stage: &mut Stage, topic: &str, changes: &[FenceAction]) -> Result<()> {
+    leave_fence((&mut stage.paris, PARIS), (&mut stage.berlin, BERLIN), topic, changes).await
 }
 
 #[track_caller]
@@ -139,53 +192,81 @@ async fn a_killed_command_changes_nothing_and_an_interrupted_command_cancels() -
 /// Each round goes the other way. Partition 1 stays empty.
 #[tokio::test]
 async fn case_25_a_second_run_completes_a_switchover_that_was_killed() -> Result<()> {
-    let mut stage = stage_of_two_levels().await?;
+    let mut stage = stage(1).await?;
     stage.mirror(&[(ORDERS, 2)]).await?;
-    let places = [
-        "switchover.step@1",
-        FENCED,
-        DRAINED,
-        "switchover.before@Seal",
-        // Berlin's advice is followed twice: at the copy, and then at the source.
-        SEALED,
-        SEALED,
-        "switchover.step@4",
-        "switchover.step@5",
-    ];
-    let mut written = Vec::new();
+    let places = ["switchover.step@1", FENCED, DRAINED, TAKEN_OVER, "switchover.step@5"];
     for (round, place) in places.into_iter().enumerate() {
         let line = [TO_BERLIN, TO_PARIS][round % 2];
         killed_at(&stage, place, line).await?;
         let Stage { sites, paris, berlin } = &mut stage;
         let (old, new) = if line == TO_BERLIN { (paris, berlin) } else { (berlin, paris) };
-        let mut takes = Vec::new();
-        for side in [&mut *old, &mut *new] {
-            takes.push(side.client.produce(ORDERS, 0, batch(&[place])).await?.error_code == 0);
-        }
-        // Right after step 2 the leader may not have heard of the fence yet.
-        assert!(place == FENCED || takes[0] == (round == 0), "{place}: {takes:?}");
-        assert!(round >= 6 || !takes[1], "{place}: {takes:?}");
-        written.extend(takes.contains(&true).then_some(place));
-        if place == SEALED {
-            for site in [PARIS, BERLIN] {
-                let says =
-                    |status: &Outcome| status.code == 1 && status.output.contains("run the switchover again");
-                let page = sites.run_until(&format!("status --cluster {site}"), says).await?.output;
-                if site == BERLIN {
-                    // Here the advised command is the second run.
-                    ensure!(line == TO_BERLIN || page.contains("kagami mirror unfence"), "{page}");
-                    follow_advice(sites, &page).await?;
-                    assert_eq!(new.write(ORDERS, 0, batch(&["advised"])).await?, written.len() as i64);
-                    written.push("advised");
-                }
-            }
-        }
         assert_ends(&sites.run(line).await?, 0, "2 of 2 MIRRORING");
         assert_eq!(refusal(old).await?, ErrorCode::ReadOnlyTopic);
-        new.write(ORDERS, 0, batch(&["after"])).await?;
-        written.push("after");
-        assert_eq!(values_of(&new.consume(ORDERS, 0).await?)?, written);
+        new.write(ORDERS, 0, batch(&[place])).await?;
+        assert_eq!(values_of(&new.consume(ORDERS, 0).await?)?, places[..=round]);
     }
+    Ok(())
+}
+
+/// Each round goes the other way. In the first one, paris has no reverse mirror yet.
+#[tokio::test]
+async fn a_switchover_adopts_a_fence_that_no_operation_owns() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 2)]).await?;
+    let withdrawn = [&CHANGES[..4], &[FenceAction::Withdraw]].concat();
+    let rounds =
+        [&CHANGES[..], &CHANGES[..1], &CHANGES[..2], &CHANGES[..3], &CHANGES[..4], &withdrawn, &CHANGES];
+    let Stage { sites, paris, berlin } = &mut stage;
+    let (mut old, mut new, mut written) = ((paris, PARIS), (berlin, BERLIN), Vec::new());
+    for (round, changes) in rounds.into_iter().enumerate() {
+        written.push(format!("{changes:?}"));
+        old.0.write(ORDERS, 0, batch(&[&written[round]])).await?;
+        leave_fence((old.0, old.1), (new.0, new.1), ORDERS, changes).await?;
+        if changes == &CHANGES[..4] {
+            // The advised command is the second run.
+            let says =
+                |status: &Outcome| status.code == 1 && status.output.contains("run the switchover again");
+            let page = sites.run_until(&format!("status --cluster {}", new.1), says).await?.output;
+            follow_advice(sites, &page).await?;
+            assert_eq!(refusal(old.0).await?, ErrorCode::ReadOnlyTopic);
+        }
+        assert_ends(&sites.run([TO_BERLIN, TO_PARIS][round % 2]).await?, 0, "2 of 2 MIRRORING");
+        assert_eq!(refusal(old.0).await?, ErrorCode::ReadOnlyTopic, "{changes:?}");
+        assert_eq!(values_of(&new.0.consume(ORDERS, 0).await?)?, written);
+        std::mem::swap(&mut old, &mut new);
+    }
+    old.0.write(ORDERS, 0, batch(&["after"])).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_cancel_lifts_a_fence_that_no_operation_owns() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    let cancel = format!("{TO_BERLIN} --cancel");
+    for count in 1..CHANGES.len() {
+        leave_fence_at_paris(&mut stage, ORDERS, &CHANGES[..count]).await?;
+        assert_ends(
+            &stage.sites.run(&format!("{TO_BERLIN} --writers-stopped")).await?,
+            1,
+            "has fenced paris",
+        );
+        assert_ends(&stage.sites.run(&cancel).await?, 0, "stays the copy");
+        stage.paris.write(ORDERS, 0, batch(&["cancelled"])).await?;
+        assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
+    }
+    leave_fence_at_paris(&mut stage, ORDERS, &CHANGES).await?;
+    assert_ends(&stage.sites.run(&cancel).await?, 1, "has taken over already");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_switchover_does_not_adopt_the_fence_of_a_failover() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    stage.sites.kagami("mirror failover --cluster berlin --all --fence-source").await?;
+    let told =
+        stage.sites.run_until(TO_BERLIN, |told| told.errors.contains("has taken over in a failover")).await?;
+    assert_ends(&told, 1, "kagami mirror failback --cluster paris");
     Ok(())
 }
 
@@ -211,40 +292,28 @@ async fn case_24_the_fence_lifts_itself_when_the_link_breaks() -> Result<()> {
 
 #[tokio::test]
 async fn an_interrupted_switchover_never_leaves_two_writable_sides() -> Result<()> {
-    let mut stage = stage_of_two_levels().await?;
+    let mut stage = stage(1).await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
-    let (faults, controller) =
-        (stage.sites.faults(), stage.paris.faults(stage.paris.cluster.controllers()[0]));
-
-    // The command waits only 3 s for the end of the fence. On a busy machine paris can answer too late for one try.
-    for tries_left in (0..3).rev() {
-        let running = held_at(&stage, DRAINED, TO_BERLIN).await?;
-        assert_eq!(refusal(&mut stage.paris).await?, ErrorCode::NotEnoughReplicas);
-        running.signal("INT")?;
-        let outcome = running.finish().await?;
-        faults.release(DRAINED)?;
-        if tries_left == 0 || !outcome.errors.contains("did not confirm the end of the fence") {
-            assert_ends(&outcome, 130, "paris takes writes again");
-            break;
-        }
-    }
-    stage.paris.write(ORDERS, 0, batch(&["Ctrl-C"])).await?;
+    let (faults, copy) = (stage.sites.faults(), stage.berlin.faults(1));
+    let controller = stage.paris.faults(stage.paris.cluster.controllers()[0]);
 
     // The controller's clock jumps, so the fence ends while the command believes in that fence.
-    let running = held_at(&stage, DRAINED, TO_BERLIN).await?;
+    copy.hold(COPY_IS_READY)?;
+    let running = held_at(&stage, FENCED, TO_BERLIN).await?;
     controller.skew_clock(3_600_000)?;
     stage.paris.write(ORDERS, 0, batch(&["expired"])).await?;
-    faults.release(DRAINED)?;
+    faults.release(FENCED)?;
     assert_ends(&running.finish().await?, 3, "the fence was lifted");
+    copy.release(COPY_IS_READY)?;
 
-    let running = held_at(&stage, SEALED, TO_BERLIN).await?;
+    let running = held_after_seal(&stage, TO_BERLIN).await?;
     stage.sites.kagami(&format!("{TO_BERLIN} --cancel")).await?;
     stage.paris.write(ORDERS, 0, batch(&["cancelled"])).await?;
-    faults.release(SEALED)?;
+    stage.berlin.faults(1).release(SEALED)?;
     assert_ends(&running.finish().await?, 3, "has cancelled");
     assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
 
-    killed_at(&stage, SEALED, TO_BERLIN).await?;
+    leave_fence_at_paris(&mut stage, ORDERS, &CHANGES[..4]).await?;
     let (sites, unfence) = (&stage.sites, "mirror unfence --cluster paris");
     assert_ends(&sites.run(unfence).await?, 2, "--yes");
     sites.run_until("status --cluster paris", |status| status.output.contains("mirror unfence")).await?;
@@ -258,28 +327,28 @@ async fn an_interrupted_switchover_never_leaves_two_writable_sides() -> Result<(
     json_schema::check("mirror unfence", &serde_json::from_str(&lifted.output)?);
     stage.paris.write(ORDERS, 0, batch(&["unfenced"])).await?;
 
-    let mut running = held_at(&stage, SEALED, TO_BERLIN).await?;
+    let mut running = held_at(&stage, TAKEN_OVER, TO_BERLIN).await?;
     running.signal("INT")?;
     running.await_text("the switchover goes on").await?;
-    faults.release(SEALED)?;
+    faults.release(TAKEN_OVER)?;
     assert_ends(&running.finish().await?, 0, "1 of 1 MIRRORING");
     assert_ends(&stage.sites.run(&format!("{TO_BERLIN} --cancel")).await?, 1, "has taken over already");
     let found = values_of(&stage.berlin.consume(ORDERS, 0).await?)?;
-    assert_eq!(found, ["Ctrl-C", "expired", "cancelled", "unfenced"]);
+    assert_eq!(found, ["expired", "cancelled", "unfenced"]);
     Ok(())
 }
 
 /// The first fence names berlin only by addresses. The first address hangs.
 #[tokio::test]
 async fn unfence_cancels_a_running_switchover_or_the_switchover_tells_of_two_sides() -> Result<()> {
-    let mut stage = stage_of_two_levels().await?;
+    let mut stage = stage(1).await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
     let hanging = std::net::TcpListener::bind("127.0.0.1:0")?;
     let addresses = format!("--bootstrap-server {},{}", hanging.local_addr()?, stage.berlin.bootstrap());
     let line = TO_BERLIN.replace("--cluster berlin", &addresses);
     let (faults, unfence) = (stage.sites.faults(), "mirror unfence --cluster paris");
 
-    let running = held_at(&stage, SEALED, &line).await?;
+    let running = held_after_seal(&stage, &line).await?;
     // The command lifts the version of the fence that the broker shows.
     let shows_seal = |status: &Outcome| status.output.contains("mirror unfence");
     stage.sites.run_until("status --cluster paris", shows_seal).await?;
@@ -298,10 +367,11 @@ async fn unfence_cancels_a_running_switchover_or_the_switchover_tells_of_two_sid
         }
     }
     stage.paris.write(ORDERS, 0, batch(&["unfenced"])).await?;
-    faults.release(SEALED)?;
+    stage.berlin.faults(1).release(SEALED)?;
     assert_ends(&running.finish().await?, 3, "has cancelled");
     assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
 
+    stage.paris.faults(1).hold(SOURCE_IS_SEALED)?;
     let running = held_at(&stage, TAKEN_OVER, TO_BERLIN).await?;
     stage
         .sites
@@ -311,6 +381,7 @@ async fn unfence_cancels_a_running_switchover_or_the_switchover_tells_of_two_sid
     stage.sites.kagami(&format!("{unfence} --force --yes")).await?;
     stage.sites.set_link_to(BERLIN, 1, Link::Open);
     stage.paris.write(ORDERS, 0, batch(&["forced"])).await?;
+    stage.paris.faults(1).release(SOURCE_IS_SEALED)?;
     faults.release(TAKEN_OVER)?;
     assert_ends(&running.finish().await?, 1, "BOTH clusters take writes");
     Ok(())
@@ -318,9 +389,9 @@ async fn unfence_cancels_a_running_switchover_or_the_switchover_tells_of_two_sid
 
 #[tokio::test]
 async fn unfence_does_not_take_another_cluster_for_the_copy() -> Result<()> {
-    let mut stage = stage_of_two_levels().await?;
+    let mut stage = stage(1).await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
-    killed_at(&stage, SEALED, TO_BERLIN).await?;
+    leave_fence_at_paris(&mut stage, ORDERS, &CHANGES[..4]).await?;
     let (sites, unfence) = (&stage.sites, "mirror unfence --cluster paris --yes");
     sites.run_until("status --cluster paris", |status| status.output.contains("mirror unfence")).await?;
     sites.write_cluster_file(PARIS, BERLIN, &stage.paris.bootstrap())?;
@@ -352,25 +423,28 @@ async fn the_source_has_its_state_topic_before_the_fence() -> Result<()> {
 
 #[tokio::test]
 async fn a_switchover_names_the_way_for_a_late_topic_and_for_a_deleted_mirror() -> Result<()> {
-    let mut stage = stage_of_two_levels().await?;
+    let mut stage = stage(1).await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
     let stopped = format!("{TO_BERLIN} --writers-stopped");
     stage.sites.kagami("mirror failover --cluster berlin --all").await?;
     assert_ends(&stage.sites.run(&stopped).await?, 1, "shows no switchover");
     stage.sites.kagami("mirror failover --cluster berlin --all --undo --yes").await?;
 
+    stage.berlin.faults(1).hold(COPY_IS_READY)?;
     let running = held_at(&stage, FENCED, TO_BERLIN).await?;
     for topic in ["late", "local"] {
         stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
     }
     stage.berlin.add(DR, "late").await?;
     stage.berlin.await_partitions(DR, "late", 1, Wanted::State("MIRRORING")).await?;
+    stage.berlin.faults(1).release(COPY_IS_READY)?;
     stage.sites.faults().release(FENCED)?;
     let outcome = running.finish().await?;
     assert_ends(&outcome, 0, "read-only at berlin: late. To move them: kagami mirror switchover");
     assert_ends(&outcome, 0, "stay at paris: local.");
 
-    killed_at(&stage, TAKEN_OVER, TO_BERLIN).await?;
+    leave_fence_at_paris(&mut stage, "late", &CHANGES).await?;
+    stage.berlin.write("late", 0, batch(&["taken over"])).await?;
     assert_ends(&stage.sites.run(&stopped).await?, 1, "paris is read-only already");
     stage.sites.kagami("mirror delete --cluster berlin").await?;
     let failback = "mirror failback --cluster paris --from berlin --topic late";

@@ -21,12 +21,8 @@ use crate::mirror::cuts::Cuts;
 use crate::mirror::results::tell;
 use crate::mirror::synchronous::await_in_sync;
 
-/// Gives the time that the pause has lasted, or else the time of the wait.
-pub async fn await_release(
-    pair: &mut Pair,
-    topics: &[TopicStanding],
-    paused_at: Option<Instant>,
-) -> Result<Duration, Failure> {
+/// For a release that no operation of this command reports. Gives the time of the wait.
+pub async fn await_release(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Duration, Failure> {
     pair.renew();
     let ((_, copy), began) = (pair.names(), Instant::now());
     let names = BTreeSet::from_iter(topic_names(topics));
@@ -50,7 +46,7 @@ pub async fn await_release(
         }
         pause_since(began).await;
     }
-    Ok(tell_release(&copy, paused_at, began).await)
+    Ok(tell_release(&copy, None, began).await)
 }
 
 /// Step 4. Gives the time that the pause has lasted, or else the time since `began`.

@@ -1,4 +1,4 @@
-//! The two clusters of a switchover, and the requests to them. `switchover`, `level2` and `round_trip` share this.
+//! The two clusters of a switchover, and the requests to them. `switchover` and `round_trip` share this.
 //!
 //! A switchover swaps a mirror's source and its copy in five steps: (1) check, (2) *fence* the source, so that it
 //! refuses writes, (3) let the copy catch up, (4) make the fence permanent and *release* the copy, so that it accepts
@@ -25,7 +25,7 @@ use cli_support::session::Session;
 use common::process::concurrent::join_all;
 use common::words;
 use kagami_mirror::operation::switchover::checks::has_round_of_offsets;
-use kagami_mirror::operation::switchover::{Ends, MOVE_CLIENTS_MS, Side, named, peer_name};
+use kagami_mirror::operation::switchover::{Ends, Side, named, peer_name};
 use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding, TopicToFence};
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::operations::PartitionLoss;
@@ -50,8 +50,6 @@ pub struct Pair {
     pub copy_id: StrBytes,
     pub mirror: String,
     pub command: Command,
-    /// The newest number in the history of the source before the first change. For step 5.
-    pub source_history_seen: i64,
     /// Step 1 has warned that these topics stay at the source.
     pub known_to_stay: BTreeSet<String>,
     /// The source copies these topics from the copy already, so they neither move nor stay.
@@ -123,7 +121,6 @@ impl Pair {
             copy_id,
             mirror,
             command,
-            source_history_seen: -1,
             known_to_stay,
             copied_back: BTreeSet::new(),
             acl_warning: None,
@@ -156,10 +153,6 @@ impl Pair {
     pub fn failback(&self) -> String {
         let (flags, from) = (self.source.site().flags(), self.copy.site().as_from());
         output::next(format!("kagami mirror failback {flags} {from} --dry-run"))
-    }
-
-    pub fn move_clients_ms(&self) -> i64 {
-        if self.arguments.move_clients { MOVE_CLIENTS_MS } else { 0 }
     }
 
     pub fn go_on_for(&mut self, time: Duration) {

@@ -32,10 +32,9 @@ pub async fn despite<T>(interrupts: &mut Interrupts, mut work: impl Future<Outpu
     }
 }
 
-pub fn fenced_text(source: &str, topics: &[TopicStanding], since_ms: Option<i64>) -> String {
-    let since = since_ms.map(|ms| format!(" since {}", words::rfc3339(ms))).unwrap_or_default();
+pub fn fenced_text(source: &str, topics: &[TopicStanding]) -> String {
     format!(
-        "{source} refuses writes to {}{since}; producers wait and try again",
+        "{source} refuses writes to {}; producers wait and try again",
         words::count(topics.len(), "topic")
     )
 }

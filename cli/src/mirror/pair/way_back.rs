@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use cli_support::admin::gather::describe_all;
 use cli_support::admin::text;
 use cli_support::failure::Failure;
-use cli_support::mirror::choice::{copies_from, list_mirrors};
+use cli_support::mirror::choice::list_mirrors;
 use cli_support::session::Session;
 use cli_support::site::Site;
-use kagami_mirror::sides::pairs::choice::{Relation, choose};
 use protocol::mirror::ListMirrorsRequest;
-use protocol::mirror::list_mirrors::{ListedMirror, PeerMirror};
+use protocol::mirror::list_mirrors::PeerMirror;
 
 use super::Pair;
 use crate::mirror::reverse::Filters;
@@ -54,36 +53,9 @@ pub async fn reverse_mirror(
     mut peer: PeerMirror,
 ) -> Result<(String, bool), Failure> {
     peer.bootstrap_servers = peer_site.bootstrap().to_string().into();
-    let listed = old_source.call(ListMirrorsRequest { reverse_of: Some(peer.clone()) }).await?;
+    let listed = old_source.call(ListMirrorsRequest { reverse_of: Some(peer) }).await?;
     Failure::check("the reverse mirror", listed.error_code, listed.error_message.as_deref())?;
-    let name = match &listed.reverse_mirror {
-        Some(name) => name.to_string(),
-        None => Box::pin(choose_for_older_cluster(old_source, &listed.mirrors, peer_site, &peer)).await?,
-    };
+    let name = listed.reverse_mirror.ok_or_else(|| Failure::not_told("the reverse mirror"))?.to_string();
     let exists = listed.mirrors.iter().any(|mirror| *mirror.mirror_name == *name);
     Ok((name, exists))
-}
-
-async fn choose_for_older_cluster(
-    old_source: &mut Session,
-    mirrors: &[ListedMirror],
-    peer_site: &Site,
-    peer: &PeerMirror,
-) -> Result<String, Failure> {
-    let (topics, mut related) =
-        (BTreeSet::from_iter(peer.topics.iter().map(|topic| topic.as_str())), Vec::new());
-    for mirror in mirrors {
-        let name = mirror.mirror_name.as_str();
-        let relation = if !copies_from(mirror, &peer.cluster_id, peer_site) {
-            Relation::Unrelated
-        } else if mirror.topic_count == 0 {
-            Relation::Unused
-        } else {
-            let partitions = describe_all(old_source, Some(name)).await?;
-            let shares = partitions.iter().any(|one| topics.contains(one.topic.as_str()));
-            if shares { Relation::SharesTopics } else { Relation::Unrelated }
-        };
-        related.push((name, relation));
-    }
-    Ok(choose(peer, &related))
 }

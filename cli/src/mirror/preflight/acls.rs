@@ -12,7 +12,7 @@ use super::configs::LAST_LOOK;
 use crate::mirror::pair::{Pair, Stop, pause_since};
 
 /// Says why the copy may lack ACLs that the source had at `since`. `None`: the switchover may go on.
-pub async fn hindrance(
+async fn hindrance(
     pair: &mut Pair,
     topics: &[TopicStanding],
     since: Instant,

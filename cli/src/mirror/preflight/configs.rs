@@ -27,8 +27,7 @@ const TOPICS_IN_A_REQUEST: usize = 1_000;
 /// The wait ends so long before the time limit. Otherwise a request would fail, and would not name the config.
 pub const LAST_LOOK: Duration = Duration::from_secs(1);
 
-#[derive(Clone)]
-pub struct Comparison {
+struct Comparison {
     excluded: TopicPropertiesExclude,
     own_retention_topics: String,
     /// The topics that have not been equal yet.
@@ -36,7 +35,7 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    pub async fn new(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Comparison, Failure> {
+    async fn new(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Comparison, Failure> {
         let mut stored = configs_of(&mut pair.copy, &pair.mirror).await?.unwrap_or_default();
         Ok(Comparison {
             excluded: excluded(stored.remove(EXCLUDE).flatten())?,
@@ -46,7 +45,7 @@ impl Comparison {
     }
 
     /// Says what the copy still lacks. `None`: nothing.
-    pub async fn hindrance(&mut self, pair: &mut Pair) -> Result<Option<String>, Failure> {
+    async fn hindrance(&mut self, pair: &mut Pair) -> Result<Option<String>, Failure> {
         let (there, here) = tokio::try_join!(
             Box::pin(described(&mut pair.source, &self.open)),
             Box::pin(described(&mut pair.copy, &self.open))

@@ -6,6 +6,7 @@ use cli_support::admin::gather::describe_all;
 use cli_support::admin::text;
 use cli_support::failure::{Failure, and};
 use cli_support::output;
+use common::metadata::fences::FAILOVER_TICKET;
 use common::words;
 use kagami_mirror::operation::switchover::checks::obstacle_at_source;
 use kagami_mirror::operation::switchover::{Side, fence_for, named};
@@ -83,6 +84,7 @@ pub async fn require_open_source(pair: &mut Pair, here: &[TopicStanding]) -> Res
 enum Obstacle {
     NothingIsCopied,
     PartlyFailedOver,
+    FencedByFailover,
     AtSource(String, &'static str),
     DrillAtSource {
         topic: String,
@@ -124,6 +126,11 @@ impl Obstacle {
                 "a failover has taken a part of the fenced topics. Fail over the other topics too, then: {}",
                 pair.failback()
             ),
+            Obstacle::FencedByFailover => format!(
+                "{copy} has taken over in a failover, so {source} may have records that {copy} lacks. Nothing was \
+                 changed. To make {source} a copy: {}",
+                pair.failback()
+            ),
             Obstacle::AtSource(topic, why) => {
                 format!("at {source}, topic {topic} {why}. Nothing was changed")
             }
@@ -150,6 +157,7 @@ fn judge(
         let fenced = || both().filter(|(there, _)| there.fence.as_ref() == Some(fence));
         let copied = fenced().filter(|(_, here)| here.copied_from.is_some()).count();
         let progress = match (fence.stage == FenceStage::Permanent, copied) {
+            (true, 0) if fence.ticket == FAILOVER_TICKET => return Err(Obstacle::FencedByFailover),
             (true, 0) => Progress::TakenOver,
             (false, 0) => return Err(Obstacle::NothingIsCopied),
             _ if copied < fenced().count() => return Err(Obstacle::PartlyFailedOver),

@@ -42,7 +42,6 @@ use super::reverse::Filters;
 /// Which records the leaders may cut.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MayCut {
-    Nothing,
     SinceTheFailover,
     WhatTheSourceLacks,
 }
@@ -182,7 +181,6 @@ impl Rejoin {
 
     fn kind(&self) -> Kind {
         match self.may_cut {
-            MayCut::Nothing => Kind::Add,
             MayCut::SinceTheFailover => Kind::Undo,
             MayCut::WhatTheSourceLacks if self.new_source.is_some() => Kind::ChangeSource,
             MayCut::WhatTheSourceLacks => Kind::Failback,
@@ -191,7 +189,7 @@ impl Rejoin {
 
     fn consent(&self) -> OperationConsent {
         OperationConsent {
-            delete_local_records: self.may_cut != MayCut::Nothing,
+            delete_local_records: true,
             no_salvage: self.no_salvage,
             delete_older_records: self.older.delete_older_records,
             ..Default::default()
@@ -213,10 +211,7 @@ impl Rejoin {
 
     /// If one partition would not be copied afterwards, the whole command is refused.
     async fn preview(&self, session: &mut Session) -> Result<Preview, Failure> {
-        let mut preview = preview::settled(session, &self.preview_request()).await?;
-        if self.may_cut == MayCut::Nothing {
-            preview.refuse_waits();
-        }
+        let preview = preview::settled(session, &self.preview_request()).await?;
         let site = session.site();
         if self.new_source.is_some() {
             preview::require_none(&self.preview_request(), preview.hindrances(), &site.access())?;
@@ -255,11 +250,9 @@ impl Rejoin {
         let mut operation = Operation::new(kind, &self.mirror, command.note()).of_topics(topics);
         (operation.shown, operation.request.options.force) = (self.shown, self.force.code());
         operation.request.consent = consent;
-        match (self.new_source, self.may_cut) {
-            (Some(new_source), _) => Box::pin(new_source.follow(session, operation)).await?,
-            // The last step of a switchover is no operation of its own.
-            (_, MayCut::Nothing) => operation.send_as_older_request(session).await?,
-            _ => drop(operation.start(session).await?),
+        match self.new_source {
+            Some(new_source) => Box::pin(new_source.follow(session, operation)).await?,
+            None => drop(operation.start(session).await?),
         }
         // The operation takes the arriving topics, unless the patterns of a new mirror were faster.
         if kind == Kind::Failback
@@ -314,21 +307,6 @@ pub async fn end_drill(
         return Ok(DrillEnd { back: None, stuck });
     }
     Ok(DrillEnd { back: Some(rejoin.carry_out(session, command, &mut |_| {}).await?), stuck })
-}
-
-/// Makes the topics copies in a mirror that exists, without a question.
-pub async fn fail_back(
-    session: &mut Session,
-    mirror: &str,
-    topics: &[String],
-    older: OlderConsent,
-    no_salvage: bool,
-    command: &Command,
-    progress: OnProgress<'_>,
-) -> Result<Rejoined, Failure> {
-    let rejoin = Rejoin { older, no_salvage, ..Rejoin::new(mirror, topics.to_vec(), MayCut::Nothing) };
-    rejoin.preview(session).await?;
-    rejoin.carry_out(session, command, progress).await
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Steps 2 to 5 if both clusters store operations: the command starts one at each cluster, and only watches them.
+//! Steps 2 to 5: the command starts one operation at each cluster, and only watches them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -77,6 +77,69 @@ pub async fn cancel(session: &mut Session, id: Uuid) -> Result<(), Failure> {
     }
 }
 
+pub async fn start_at(
+    pair: &mut Pair,
+    side: Side,
+    id: Uuid,
+    topics: &[TopicStanding],
+    way_back: &WayBack,
+) -> Result<(), Failure> {
+    let Pair { arguments, source, copy, mirror, command, agreed_loss, .. } = pair;
+    let consent = OperationConsent {
+        delete_older_records: arguments.older.delete_older_records,
+        no_salvage: arguments.no_salvage,
+        up_to: agreed_loss.clone(),
+        ..Default::default()
+    };
+    let of_acls = OperationConsent {
+        carry_deletions_and_acls: arguments.carry_deletions_and_acls,
+        leave_deletions_and_acls: arguments.no_carry_deletions_and_acls,
+        ..Default::default()
+    };
+    let (kind, session, peer, mirror, consent) = match side {
+        Side::Source => (Kind::SwitchoverSource, source, copy, &way_back.mirror, consent),
+        Side::Copy => (Kind::SwitchoverCopy, copy, source, &*mirror, of_acls),
+    };
+    let request = StartMirrorOperationRequest {
+        id,
+        mirror_name: text(mirror),
+        kind,
+        topics: Some(listed(topics)),
+        consent,
+        options: OperationOptions {
+            duration_ms: arguments.max_pause.as_millis() as i64,
+            move_clients: arguments.move_clients,
+            accept_differences: arguments.accept_differences,
+            peer_name: peer_name(&peer.site().reference()),
+            ..Default::default()
+        },
+        command: command.note(),
+        ..Default::default()
+    };
+    let name = session.site().name().to_owned();
+    let response = Box::pin(session.change(&name, request)).await?.response;
+    Failure::check(&name, response.error_code, response.error_message.as_deref())
+}
+
+/// Gives the number of partitions that the old source copies. `id` is its operation, unless that has made the copies.
+pub async fn await_way_back(
+    pair: &mut Pair,
+    id: Option<Uuid>,
+    topics: &[TopicStanding],
+    way_back: &WayBack,
+) -> Result<usize, Failure> {
+    let (session, names) = (&mut pair.source, topic_names(topics));
+    if let Some(id) = id {
+        let source = await_end(session, id, &[Step::Preparing]).await?;
+        if source.step != Step::Preparing {
+            return Err(Failure::refused(why(&source)));
+        }
+    }
+    let (standing, partitions) =
+        watch(session, &way_back.mirror, &names, Wanted::Mirroring, PREPARING_CUTS, &mut |_| {}).await?;
+    finish::copied_back(pair, &Cuts::of(&partitions), &standing)
+}
+
 struct Watch<'a> {
     pair: &'a mut Pair,
     /// The patterns of the mirror can add topics until the copy takes over.
@@ -87,11 +150,14 @@ struct Watch<'a> {
     open_at: Option<Instant>,
     /// The time that the start of the source's operation has taken. No answer of the source should be older.
     round_trip: Duration,
+    /// The fence is older than the operations, so the length of the pause is not known.
+    adopts: bool,
 }
 
 pub async fn run(
     pair: &mut Pair,
     found: Found,
+    adopts: bool,
     topics: &[TopicStanding],
     way_back: &WayBack,
     interrupts: &mut Interrupts,
@@ -99,7 +165,7 @@ pub async fn run(
     pair.renew();
     let with_groups = copies_groups(&mut pair.copy, &pair.mirror).await?;
     let (id, round_trip) = (pair.command.note().id, Duration::ZERO);
-    let mut watch = Watch { id, pair, topics: topics.to_vec(), way_back, open_at: None, round_trip };
+    let mut watch = Watch { id, pair, topics: topics.to_vec(), way_back, open_at: None, round_trip, adopts };
     if let Err(failure) = Box::pin(watch.start(found)).await {
         Box::pin(watch.delete_new_mirror()).await;
         return Err(failure);
@@ -148,41 +214,7 @@ impl Watch<'_> {
     }
 
     async fn start_at(&mut self, side: Side) -> Result<(), Failure> {
-        let Pair { arguments, source, copy, mirror, command, agreed_loss, .. } = &mut *self.pair;
-        let consent = OperationConsent {
-            delete_older_records: arguments.older.delete_older_records,
-            no_salvage: arguments.no_salvage,
-            up_to: agreed_loss.clone(),
-            ..Default::default()
-        };
-        let of_acls = OperationConsent {
-            carry_deletions_and_acls: arguments.carry_deletions_and_acls,
-            leave_deletions_and_acls: arguments.no_carry_deletions_and_acls,
-            ..Default::default()
-        };
-        let (kind, session, peer, mirror, consent) = match side {
-            Side::Source => (Kind::SwitchoverSource, source, copy, &self.way_back.mirror, consent),
-            Side::Copy => (Kind::SwitchoverCopy, copy, source, &*mirror, of_acls),
-        };
-        let request = StartMirrorOperationRequest {
-            id: self.id,
-            mirror_name: text(mirror),
-            kind,
-            topics: Some(listed(&self.topics)),
-            consent,
-            options: OperationOptions {
-                duration_ms: arguments.max_pause.as_millis() as i64,
-                move_clients: arguments.move_clients,
-                accept_differences: arguments.accept_differences,
-                peer_name: peer_name(&peer.site().reference()),
-                ..Default::default()
-            },
-            command: command.note(),
-            ..Default::default()
-        };
-        let name = session.site().name().to_owned();
-        let response = Box::pin(session.change(&name, request)).await?.response;
-        Failure::check(&name, response.error_code, response.error_message.as_deref())
+        start_at(self.pair, side, self.id, &self.topics, self.way_back).await
     }
 
     async fn drain(&mut self, with_groups: bool) -> Result<(), Failure> {
@@ -190,7 +222,7 @@ impl Watch<'_> {
         self.pair.go_on_for(max_pause + self.pair.arguments.target.common.timeout());
         Box::pin(self.until(|source, _| has_fenced(source))).await?;
         self.pair.go_on_for(max_pause + PEER_PATIENCE);
-        step_done(2, &fenced_text(&self.pair.names().0, &self.topics, None)).await;
+        step_done(2, &fenced_text(&self.pair.names().0, &self.topics)).await;
         Box::pin(self.until(|source, copy| source.step == Step::Sealed || copy.step == Step::Releasing))
             .await?;
         step_done(3, &drained_text(&self.topics, with_groups)).await;
@@ -294,7 +326,7 @@ impl Watch<'_> {
         self.pair.renew();
         Box::pin(self.follow_topics()).await;
         self.pair.renew();
-        let result = Box::pin(self.await_way_back()).await;
+        let result = Box::pin(await_way_back(self.pair, Some(self.id), &self.topics, self.way_back)).await;
         if result.is_ok() {
             // The controller has ended the entry of the history. Only the command has measured the pause.
             let pair = &mut *self.pair;
@@ -332,19 +364,7 @@ impl Watch<'_> {
         if copy.state != State::Done {
             return Err(Failure::refused(why(&copy)));
         }
-        Ok(finish::tell_release(&self.pair.names().1, self.open_at, began).await)
-    }
-
-    async fn await_way_back(&mut self) -> Result<usize, Failure> {
-        let (session, names) = (&mut self.pair.source, topic_names(&self.topics));
-        let source = await_end(session, self.id, &[Step::Preparing]).await?;
-        if source.step != Step::Preparing {
-            return Err(Failure::refused(why(&source)));
-        }
-        let (standing, partitions) =
-            watch(session, &self.way_back.mirror, &names, Wanted::Mirroring, PREPARING_CUTS, &mut |_| {})
-                .await?;
-        finish::copied_back(self.pair, &Cuts::of(&partitions), &standing)
+        Ok(finish::tell_release(&self.pair.names().1, self.open_at.filter(|_| !self.adopts), began).await)
     }
 }
 

@@ -6,21 +6,20 @@
 //! mirror (`WayBack`). Until the seal, the source lifts its fence by itself after `--max-pause`.
 //!
 //! - `check` is step 1. In `halves`, the command then starts one stored operation at each cluster, and only watches.
-//!   `by_command` takes the steps itself where no operation does. `super::round_trip` covers Apache Kafka.
+//!   `last_step` is for a copy that has taken over before. `super::round_trip` covers Apache Kafka.
 //! - `writers_stopped` works without a fence. `cancel` and `unfence` lift a permanent fence, and `overrule` makes a
 //!   cluster production again that has no fence.
 //!
 //! Behind a fence no acknowledged record is lost, and at most one cluster accepts writes, unless an operator forces it.
 
-mod by_command;
 mod cancel;
 mod check;
 mod halves;
+mod last_step;
 mod overrule;
 mod unfence;
 mod writers_stopped;
 
-use cli_support::admin::history::newest_number;
 use cli_support::failure::Failure;
 use cli_support::interrupt;
 use protocol::ApiKey;
@@ -55,7 +54,6 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     if pair.arguments.writers_stopped {
         return Box::pin(writers_stopped::switch(&mut pair)).await;
     }
-    pair.source_history_seen = newest_number(&mut pair.source).await;
     // The survey takes a drill for a failover, and would advise a failback.
     require_normal_mode(&mut pair.copy, &pair.mirror).await?;
     let (progress, topics) = Box::pin(survey::survey(&mut pair)).await?;
@@ -63,11 +61,8 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
         given.warn().await;
     }
     let found = Box::pin(halves::find(&mut pair)).await?;
-    // The command itself ends a switchover that has begun without operations, or whose last step has failed.
-    let (is_stored, mut progress) = match found {
-        Found::Running(_) => (true, progress.max(Progress::Fenced)),
-        _ => (progress == Progress::NotBegun, progress),
-    };
+    let is_running = matches!(found, Found::Running(_));
+    let mut progress = if is_running { progress.max(Progress::Fenced) } else { progress };
     let stranded = Box::pin(stranded::find(&mut pair)).await?;
     let way_back = Box::pin(check::check(&mut pair, progress, &topics)).await?;
     if pair.arguments.dry_run {
@@ -77,14 +72,16 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     // These topics get a message of their own.
     pair.known_to_stay.extend(stranded.values().flatten().cloned());
     let mut interrupts = interrupt::take_over();
-    if is_stored && progress == Progress::NotBegun {
+    if !is_running {
         // Another command may have done all steps during step 1.
         progress = Box::pin(survey::survey(&mut pair)).await?.0;
     }
-    if is_stored && progress != Progress::Reversed {
-        Box::pin(halves::run(&mut pair, found, &topics, &way_back, &mut interrupts)).await?;
+    if progress == Progress::Reversed || (progress == Progress::TakenOver && !is_running) {
+        Box::pin(last_step::run(&mut pair, progress, &topics, &way_back, &mut interrupts)).await?;
     } else {
-        Box::pin(by_command::run(&mut pair, progress, &topics, &way_back, &mut interrupts)).await?;
+        // The new operations adopt a fence that none owns.
+        let adopts = !is_running && progress != Progress::NotBegun;
+        Box::pin(halves::run(&mut pair, found, adopts, &topics, &way_back, &mut interrupts)).await?;
     }
     stranded::require_none(&pair, &stranded)
 }

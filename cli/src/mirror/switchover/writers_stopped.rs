@@ -159,7 +159,7 @@ async fn hand_over(pair: &mut Pair, topics: &[TopicStanding], compared: Option<E
     if let Some(compared) = compared {
         Box::pin(take_over(pair, topics, &compared)).await?;
     }
-    let took = await_release(pair, topics, None).await?;
+    let took = await_release(pair, topics).await?;
     // Nothing holds a writer back, so a record may have come at the last moment.
     let unknown =
         |failure| and(failure, &format!("{copy} takes writes. Whether {source} took more is not known"));

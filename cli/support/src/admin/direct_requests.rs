@@ -19,8 +19,8 @@ pub async fn send(session: &mut Session, operation: Operation) -> Result<(), Fai
     let what = operation.subject();
     let Operation { request, shown, follows_change, .. } = operation;
     let preface = if follows_change { "" } else { NOTHING_CHANGED };
-    let StartMirrorOperationRequest { mirror_name, kind, topics, consent, options, command, .. } = request;
-    if !matches!(kind, Kind::Add | Kind::Undo | Kind::Failback) {
+    let StartMirrorOperationRequest { mirror_name, kind, topics, consent, command, .. } = request;
+    if kind != Kind::Add {
         return Err(Failure::refused(format!("{what}: a {} needs a stored operation", kind.noun())));
     }
     let topics = topics.unwrap_or_default().into_iter().map(|one| add::TopicState {
@@ -31,9 +31,7 @@ pub async fn send(session: &mut Session, operation: Operation) -> Result<(), Fai
     let request = add::AddTopicsToMirrorRequest {
         topics: topics.collect(),
         recopy: consent.recopy,
-        delete_local_records: consent.delete_local_records && kind != Kind::Undo,
-        undo: kind == Kind::Undo,
-        failback: if kind == Kind::Failback { options.force } else { add::FailbackPolicy::NoFailback as i8 },
+        delete_local_records: consent.delete_local_records,
         no_salvage: consent.no_salvage,
         delete_older_records: consent.delete_older_records,
         shown,

@@ -7,6 +7,7 @@ use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, FenceStage, TopicStanding};
 use protocol::mirror::operations::StepProposal;
 
+use super::adoption::has_adopted;
 use super::late::first_outside_patterns;
 use super::{Answers, AtCopy, Ends, Half, Hindrance, Memory, Next, Question, SETTLES_MS, Side, Turn};
 use super::{answer, checks, fence_for, given_up, wait};
@@ -56,6 +57,10 @@ impl Half<'_> {
             if let Some(topic) = first_outside_patterns(source, lacking) {
                 let reason = Reason::new(ReasonCode::NotReady, "the operation at the source lacks a topic");
                 return Ok(self.end(State::Failed, reason.of_topic(topic.name.as_str())));
+            }
+            // The writes have stopped already, and the drain compares all that must be equal.
+            if has_adopted(source) {
+                return Ok(self.go_to(Step::Ready, None));
             }
             return self.check_copy(answers, memory.checked_for_ms(now_ms), self.go_to(Step::Ready, None));
         }

@@ -9,11 +9,13 @@
 //!
 //! - `source` and `copy` have the steps of the two sides. `standing` is what each side shows to the other.
 //! - `checks` must pass before the sides change, and `drain` compares the logs behind the fence.
-//! - `late` handles topics that appear meanwhile. `unfence` reopens a source whose switchover cannot end.
+//! - `late` handles topics that appear meanwhile. `adoption` goes on with a fence that no operation owns, and
+//!   `unfence` reopens a source whose switchover cannot end.
 //!
 //! Invariant: at most one cluster accepts writes, unless an operator forces an unfence. What a side has read may be
 //! old, so each step that cannot be taken back names the fence or the ticket on which it was decided.
 
+mod adoption;
 pub mod checks;
 mod copy;
 mod drain;
@@ -111,7 +113,7 @@ pub struct Half<'a> {
     pub cluster_id: StrBytes,
     /// Empty until the mirror has had its first contact.
     pub peer_id: StrBytes,
-    /// `None`: the command runs this side, and covers no patterns.
+    /// `None`: this side covers no patterns.
     pub image: Option<&'a MetadataImage>,
 }
 

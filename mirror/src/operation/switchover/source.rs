@@ -118,6 +118,9 @@ impl Half<'_> {
         if let Some(state) = given_up(copy) {
             return Ok(self.end(state, Reason::new(ReasonCode::PeerGaveUp, "")));
         }
+        if !has_topics && let Some(adopted) = self.adopt(copy)? {
+            return Ok(adopted);
+        }
         match copy.progress.as_ref().map(|copy| copy.step) {
             None => Err(wait(ReasonCode::WaitsForPeer, "the copy has not begun an operation with this id")),
             Some(_) if !has_topics => Ok(self.choose_topics(copy)),
@@ -135,7 +138,7 @@ impl Half<'_> {
     }
 
     /// The list only shrinks here, so the other cluster cannot fence a topic on which the asker has no permission.
-    fn choose_topics(&self, copy: &SwitchoverView) -> StepProposal {
+    pub(super) fn choose_topics(&self, copy: &SwitchoverView) -> StepProposal {
         let moved = BTreeSet::from_iter(&copy.moved);
         let copied = copy.topics.iter().filter(|topic| AtCopy::of(topic, &self.cluster_id) == AtCopy::Copied);
         let ids = copied.map(|topic| topic.topic_id);

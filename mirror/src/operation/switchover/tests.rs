@@ -221,3 +221,59 @@ fn a_half_that_never_meets_the_other_half_fails() {
         );
     }
 }
+
+/// The view of a cluster whose operation has this step.
+fn running(cluster: &'static str, topic: TopicStanding, step: Step) -> Answers {
+    let mut answers = told(cluster, topic, TICKET + 1);
+    if let Some(Ok(view)) = &mut answers.peer {
+        (view.progress, view.moved) =
+            (Some(Progress { step, ..Default::default() }), vec![uuid::Uuid::nil()]);
+    }
+    answers
+}
+
+#[test]
+fn a_source_adopts_only_the_fence_of_a_switchover_that_can_go_on() {
+    use common::metadata::fences::FAILOVER_TICKET;
+
+    let (closed, sealed) = (|| fenced(FenceStage::Closed, -1), || fenced(FenceStage::Permanent, TICKET));
+    let checking = || running("copy", copied(None), Step::Checking);
+    let alone = |topic| told("copy", topic, TICKET + 1);
+    let mut of_other_mirror = closed();
+    of_other_mirror.fence.as_mut().unwrap().mirror_name = "other".into();
+    for (case, here, answers, expected) in [
+        ("no fence", writable(), checking(), Some(Step::Ready)),
+        ("closed", closed(), checking(), Some(Step::Fenced)),
+        ("sealed", sealed(), checking(), Some(Step::Sealed)),
+        ("for another mirror", of_other_mirror, checking(), Some(Step::Ready)),
+        ("the copy has no operation yet", sealed(), alone(copied(Some(TICKET))), None),
+        ("taken over", sealed(), alone(writable()), Some(Step::Sealed)),
+        ("deleted at the copy", sealed(), alone(TopicStanding::default()), None),
+        ("a failover came before the seal", closed(), alone(writable()), None),
+        ("set by a failover", fenced(FenceStage::Permanent, FAILOVER_TICKET), alone(writable()), None),
+    ] {
+        let topics = listed(std::slice::from_ref(&here));
+        let operation = &MirrorOperation { kind: Kind::SwitchoverSource, topics, ..Default::default() };
+        let (cluster_id, peer_id) = ("source".into(), "copy".into());
+        let half = Half { operation, topics: vec![here], cluster_id, peer_id, image: None };
+        let proposed = match half.next(&answers, &mut Memory::default(), 0) {
+            Next::Propose(proposal) => {
+                Some((proposal.progress.state, proposal.progress.step, proposal.fence))
+            }
+            _ => None,
+        };
+        assert_eq!(proposed, expected.map(|step| (State::Running, step, None)), "{case}");
+    }
+}
+
+#[test]
+fn a_copy_leaves_out_its_checks_only_after_the_source_has_adopted_the_fence() {
+    for (step, passes) in
+        [(Step::Checking, false), (Step::Ready, false), (Step::Fenced, true), (Step::Sealed, true)]
+    {
+        let answers = running("source", fenced(FenceStage::Closed, -1), step);
+        let decided =
+            decide((Kind::SwitchoverCopy, Step::Checking), copied(None), &answers, &mut Memory::default());
+        assert_eq!(decided, passes.then_some((State::Running, Step::Ready, None)), "{step:?}");
+    }
+}
