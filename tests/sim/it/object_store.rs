@@ -125,7 +125,7 @@ fn with_key(mut lines: Vec<(String, String)>) -> Result<(Vec<(String, String)>, 
     Ok((lines, folder))
 }
 
-/// The same contract with a key, and what the key adds to it. `lines` name an empty store, and leave it empty.
+/// The same contract with a key, and what the key adds to it. `lines` name an empty store. A bucket ends empty too.
 async fn try_each_call_with_a_key(lines: Vec<(String, String)>) -> Result<()> {
     let (keyed, _folder) = with_key(lines.clone())?;
     let (store, raw) = (open(keyed.clone(), &[PATIENT])?, open(lines, &[PATIENT])?);
@@ -153,7 +153,11 @@ async fn try_each_call_with_a_key(lines: Vec<(String, String)>) -> Result<()> {
             assert!(matches!(read, Err(StoreError::Damaged { .. })), "{name}: {read:?}");
         }
     }
-    Ok(raw.delete(&all_keys(raw.list("")).await?).await?)
+    // An emptied directory would look like a share that is not mounted.
+    if raw.config().url.kind != StoreKind::Directory {
+        raw.delete(&all_keys(raw.list("")).await?).await?;
+    }
+    Ok(())
 }
 
 #[tokio::test]
