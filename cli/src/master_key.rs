@@ -92,12 +92,13 @@ fn new(file: &Path, dry_run: bool) -> Result<(), Failure> {
         // Scripts read the table, so the next step goes to standard error.
         match &keys[..] {
             [_, .., added] => eprintln!(
-                "{SPREAD} To encrypt with the new key, then run: kagami master-key promote {added} {}",
+                "The file has one more key now, so save it again wherever you keep a copy. For a cluster's secrets: {SPREAD} \
+                 To encrypt with the new key, then run: kagami master-key promote {added} {}",
                 common::words::flag("--file", &file.display().to_string())
             ),
             _ => eprintln!(
-                "This key encrypts the cluster's secrets. Copy the file to all nodes, set secret.keys.file to its path, \
-                 and restart them.\nTo encrypt a backup instead, give the file to `kagami backup run` as --key-file."
+                "To encrypt a backup with this key, give the file to `kagami backup run` as --key-file.\nTo encrypt a \
+                 cluster's secrets instead, copy the file to all nodes, set secret.keys.file to its path, and restart them."
             ),
         }
         return Ok(());

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use broker_tier::points::rebuild::FoundPoint;
 use clap::Args;
+use cli_backup::points::failures::unread;
 use cli_backup::points::history::History;
 use cli_backup::points::is_restorable;
 use cli_backup::points::judge::Incident;
@@ -28,6 +29,8 @@ use common::words::{bytes, count, duration_ms, number, rfc3339, some_of};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
+use super::other_objects;
+
 /// Each holds a piece of its log.
 const PARTITIONS_AT_ONCE: usize = 16;
 const MOST_LINES: usize = 20;
@@ -48,7 +51,7 @@ pub struct Arguments {
     /// Pass for one window although topics were wiped or deleted up to this time, such as 2026-01-31T09:00:00Z.
     #[arg(long, value_name = "TIME", value_parser = time_ms)]
     intended_until: Option<i64>,
-    /// Also download all records of the point, and verify their checksums.
+    /// Also download all records of the point, and verify their checksums. With a key, verify all other objects too.
     #[arg(long)]
     read_data: bool,
     /// With --read-data: the bytes a second that the command reads from the bucket, such as 500kB or 50MB.
@@ -71,6 +74,8 @@ enum Trouble {
     TooOld,
     /// The mirror could not copy something beside the records, so the point has older values or none.
     Uncopied,
+    /// Of an object that `other_objects` has read.
+    Damaged,
 }
 
 /// The names that share each trouble and its cause, and the topics that have lost objects.
@@ -93,6 +98,7 @@ impl Problems {
                 (Trouble::Point, names) => println!("Restore point {names} {cause}."),
                 (Trouble::Loss(kind), names) => println!("Missing: {}.", kind.line(&names, cause)),
                 (Trouble::Uncopied, _) => println!("Not copied: {cause}."),
+                (Trouble::Damaged, names) => println!("Damaged: {names}: {cause}."),
                 (Trouble::TooOld, names) => println!("Too old: {names}: {cause}."),
             }
         }
@@ -108,6 +114,7 @@ impl Problems {
                 Trouble::Loss(kind) => kind.name(),
                 Trouble::TooOld => "too_old",
                 Trouble::Uncopied => "not_copied",
+                Trouble::Damaged => "damaged",
             };
             names.iter().map(move |name| json!({ "kind": kind, "name": name, "cause": cause }))
         });
@@ -137,6 +144,14 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
             (partition_name(&lost.topic, lost.id.partition), lost.held_at.unwrap_or_default());
         let cause = format!("{}, as it is held from point {point}", Gaps::of([lost.offsets]).as_loss());
         problems.add_lost(&lost.topic, name, cause);
+    }
+    let store = bucket.objects.store();
+    if arguments.read_data && store.config().key_file.is_some() {
+        for key in
+            Box::pin(other_objects::damaged(store, newest, arguments.throttle)).await.map_err(unread)?
+        {
+            problems.add(Trouble::Damaged, key, "the key does not decrypt it".to_owned());
+        }
     }
     let complete_ms = add_ages(&mut problems, (newest, history), &backup, now_ms, arguments.max_age);
     let is_intended = |it: &Incident| verdict.is_intended(it, arguments.intended_until, now_ms);
@@ -194,6 +209,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         (problems.has(|it| matches!(it, Trouble::Loss(_))), "a restore would lack something"),
         (problems.has(|it| it == Trouble::TooOld), "the backup is too old"),
         (problems.has(|it| it == Trouble::Uncopied), "the backup cannot copy everything"),
+        (problems.has(|it| it == Trouble::Damaged), "objects are damaged"),
         (!open.is_empty(), "topics were wiped or deleted"),
     ];
     let reasons = Vec::from_iter(reasons.into_iter().filter_map(|(holds, why)| holds.then_some(why)));
@@ -334,6 +350,12 @@ fn advise(place: &Place, problems: &Problems, backup: &Backup, open: &[&Incident
     {
         println!("The newest point from before that loss is of {}. To restore it, run:", time(time_ms));
         println!("  {}", output::next(place.restore(&format!("--point {id}"))));
+    }
+    if problems.has(|it| it == Trouble::Damaged) {
+        println!(
+            "Earlier restore points can lack what a damaged object has, also after a repair. Such an object leaves the \
+             store with the last point that needs it. To get it back sooner, see `kagami runbook backup-attacked`."
+        );
     }
     if !problems.1.is_empty() {
         println!(

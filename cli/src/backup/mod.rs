@@ -8,6 +8,7 @@ pub mod allocator;
 mod check;
 mod dump;
 mod list;
+mod other_objects;
 pub mod unit_file;
 
 use clap::Subcommand;

@@ -153,7 +153,9 @@ async fn a_flipped_cut_or_swapped_object_fails_the_check(kafka: &Side) -> Result
     kafka.write("harmed", 0, "new", 1_000).await?;
     machine.once(DATA, KEY, 0).await?;
     let (mut keys, check) = (machine.s3.keys("/logs/"), format!("{KEY} --read-data"));
-    keys.extend(machine.s3.keys("/points/").pop());
+    keys.extend(
+        [machine.s3.keys("/points/"), machine.s3.keys("/owner"), vec!["running".to_owned()]].concat(),
+    );
     ensure!(keys.len() >= 3, "{keys:?}");
     for (key, other) in keys.iter().zip(keys.iter().cycle().skip(1)) {
         let sound = machine.s3.object(key).context("no object")?;
@@ -174,10 +176,14 @@ async fn a_flipped_cut_or_swapped_object_fails_the_check(kafka: &Side) -> Result
     }
     machine.check(&check, 0).await?;
     // The next run repairs such damage as it does without a key.
+    let sound = machine.s3.object(&keys[0]).context("no object")?;
     for key in [&keys[0], &machine.s3.keys("/owner")[0], "running", MARKER] {
         machine.s3.flip_bit(key, 50)?;
     }
     machine.once(DATA, &check, 0).await?;
+    let told = machine.check(&check, 1).await?;
+    ensure!(told.contains("Earlier restore points can lack") && !told.contains("Missing:"), "{told}");
+    machine.s3.put(&keys[0], sound);
     machine.check(&check, 0).await.map(drop)
 }
 

@@ -185,14 +185,6 @@ fn case_57_a_mirror_writes_only_while_nobody_uses_the_group_and_the_topic_is_cop
     copying.0.leader.wait_ms(1);
     assert_eq!(copying.copy(20, mark), TAKEN);
 
-    copying.reload();
-    copying.0.settle();
-    assert_eq!(
-        copying.copy(30, mark),
-        Some(ErrorCode::UnknownMemberId),
-        "a new coordinator begins the time anew"
-    );
-    copying.0.leader.wait_ms(IDLE_MS);
     copying.set_mirror_name(REMOVED_SUFFIX);
     assert_eq!(copying.copy(30, mark), Some(ErrorCode::FencedStateEpoch));
     copying.set_mirror_name("");

@@ -61,7 +61,8 @@ pub fn require_undamaged(reader: &Reader<'_>, live: Partition<'_>) -> Result<(),
     match reader.damage() {
         lost if lost.is_empty() => Ok(()),
         lost => Err(Failure::refused(format!(
-            "{}: {}. See `kagami backup check --read-data`",
+            "{}: {}. A repair does not fix earlier restore points. `kagami backup dump` shows the records that each \
+             point still has",
             live.name(),
             lost.as_loss()
         ))),
