@@ -13,8 +13,8 @@ use protocol::mirror::alter_fence::{FenceStage, TopicStanding};
 use protocol::mirror::describe_drain::SwitchoverView;
 use protocol::mirror::operations::StepProposal;
 
-use super::source::Held;
-use super::{AtCopy, Half, Turn, fence_for, wait};
+use super::source::{Held, way_back};
+use super::{Answers, AtCopy, Half, Turn, fence_for, wait};
 use crate::reason::ReasonCode;
 
 /// At the copy, during its checks. Without an adoption, the source would wait for these checks before it fences.
@@ -24,8 +24,10 @@ pub(super) fn has_adopted(source: &SwitchoverView) -> bool {
 
 impl Half<'_> {
     /// At the source, in its first step. `None`: there is no fence to adopt.
-    pub(super) fn adopt(&self, copy: &SwitchoverView) -> Turn<Option<StepProposal>> {
+    pub(super) fn adopt(&self, copy: &SwitchoverView, answers: &Answers) -> Turn<Option<StepProposal>> {
         if self.peer_id.is_empty() && self.topics.iter().any(|it| fence_for(it, &copy.cluster_id).is_some()) {
+            // A mirror without topics learns the id of its source only when it plans.
+            way_back(answers)?;
             return Err(wait(ReasonCode::FirstContact, ""));
         }
         // After a failover the source may have records that the copy lacks. That needs a failback.

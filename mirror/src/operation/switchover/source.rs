@@ -118,7 +118,7 @@ impl Half<'_> {
         if let Some(state) = given_up(copy) {
             return Ok(self.end(state, Reason::new(ReasonCode::PeerGaveUp, "")));
         }
-        if !has_topics && let Some(adopted) = self.adopt(copy)? {
+        if !has_topics && let Some(adopted) = self.adopt(copy, answers)? {
             return Ok(adopted);
         }
         match copy.progress.as_ref().map(|copy| copy.step) {

@@ -277,3 +277,12 @@ fn a_copy_leaves_out_its_checks_only_after_the_source_has_adopted_the_fence() {
         assert_eq!(decided, passes.then_some((State::Running, Step::Ready, None)), "{step:?}");
     }
 }
+
+#[test]
+fn a_new_reverse_mirror_plans_before_an_adoption_so_that_it_learns_its_source() {
+    let operation = &MirrorOperation { kind: Kind::SwitchoverSource, ..Default::default() };
+    let (topics, cluster_id) = (vec![fenced(FenceStage::Permanent, TICKET)], "source".into());
+    let half = Half { operation, topics, cluster_id, peer_id: StrBytes::default(), image: None };
+    let answers = Answers { way_back: None, ..told("copy", writable(), TICKET + 1) };
+    assert_eq!(half.next(&answers, &mut Memory::default(), 0), Next::Ask(Question::WayBack));
+}
