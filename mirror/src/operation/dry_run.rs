@@ -57,16 +57,6 @@ impl Preview {
         self.summary.reasons.extend(staying);
     }
 
-    /// For a caller that needs each partition to be copied at once. An add alone tolerates some waits.
-    pub fn refuse_waits(&mut self) {
-        let waits =
-            self.plan.iter().filter_map(|topic| addition::obstacles(topic).find(|one| !one.may_pass()));
-        let waits = Vec::from_iter(waits);
-        if !waits.is_empty() && self.obstacles().next().is_none() {
-            self.summary = summary(&Vec::from_iter(&self.plan), &waits);
-        }
-    }
-
     pub fn obstacles(&self) -> impl Iterator<Item = &PreviewReason> {
         self.summary.reasons.iter().filter(|one| one.reason.fails)
     }

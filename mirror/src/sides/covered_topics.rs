@@ -107,7 +107,7 @@ pub fn why_skipped(image: &MetadataImage, name: &str, id: Option<TopicId>) -> Op
     match (image.topic(name), id) {
         (Some(here), id) => id.filter(|id| *id != here.id).map(|_| "another topic has its name here"),
         _ if image.pending_mirror_topics.contains_key(name) => None,
-        (None, None) => Some("the source has not told its id yet"),
+        (None, None) => Some("the source tells neither its id nor a cluster id"),
         (None, Some(id)) if image.topic_by_id(id).is_some() => Some("another topic has its id here"),
         (None, Some(_)) => Some("it was deleted here, and only `kagami mirror add` brings it back"),
     }

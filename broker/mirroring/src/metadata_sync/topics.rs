@@ -70,7 +70,7 @@ pub fn plan(image: &MetadataImage, mirror: &str, listing: &SourceMetadata) -> To
         };
         match (listing.id_of(topic), i32::try_from(topic.partitions.len())) {
             (Some(id), Ok(partitions)) if partitions > 0 => plan.creates.push((name.clone(), id, partitions)),
-            (None, _) => wait("the source has not told its id yet"),
+            (None, _) => wait("the source tells neither its id nor a cluster id"),
             _ => {}
         }
     }
@@ -338,7 +338,7 @@ mod tests {
         let plan = plan(&image(3, false), "m", &listing(vec![topic("t", None, 3), topic("new", None, 1)]));
         assert_eq!(plan.present, ["t".into()]);
         assert!(plan.creates.is_empty());
-        assert_eq!(plan.complaints.len(), 1);
+        assert_eq!(plan.waits.len(), 1, "without a cluster id, no id can stand in");
     }
 
     #[test]
@@ -350,7 +350,7 @@ mod tests {
             (topic("t", Some(id(9)), 3), Some("its name")),
             (topic("u", Some(id(1)), 3), Some("its id")),
             (topic("u", Some(id(5)), 3), Some("deleted here")),
-            (topic("u", None, 3), Some("too old")),
+            (topic("u", None, 3), Some("neither its id")),
         ] {
             let why = why_skipped(&image, &there.name, there.id);
             assert_eq!(why.map(|why| why.contains(words.unwrap_or_default())), words.map(|_| true));

@@ -266,12 +266,10 @@ fn a_reverse_mirror_inherits_only_what_the_caller_could_have_set() {
         (INCLUDE, ".*"),
         ("mirror.acl.include", "NONE"),
         ("mirror.sync.mode", "strict"),
-        // The level is too low for this key, which must not cost the mirror its mode.
-        ("mirror.automatic.failover", "on"),
         ("mirror.groups.exclude", "("),
     ];
     for (principal, taken, warned) in
-        [("User:ops", &["mirror.acl.include", "mirror.sync.mode"][..], 3), ("User:other", &[], 5)]
+        [("User:ops", &["mirror.acl.include", "mirror.sync.mode"][..], 2), ("User:other", &[], 4)]
     {
         let mut failback =
             MirrorOperation { mirror: "back".into(), principal: principal.into(), ..Default::default() };

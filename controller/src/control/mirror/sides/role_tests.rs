@@ -313,7 +313,10 @@ fn a_source_without_a_record_stays_production_after_the_failback_of_one_topic() 
     let ((_, mut berlin), mut paris) = (sites(), Site::new("paris"));
     berlin.fail_over(&["a"]);
     add_mirror(&mut paris.image, DR, Some("berlin"));
-    paris.ask(&mut berlin);
+    // The question before a failback names its topics, and so finds the pair.
+    let question = asking::request(&paris.image, DR, asking::Asker { joining: &["a"], ..Default::default() });
+    let heard = asking::heard(&paris.image, DR, berlin.answer(&question, true));
+    paris.commit(asking::store(&paris.image, DR, heard));
     paris.add("failback", DR, &["a"]);
     assert_eq!((paris.role().0, berlin.role().0), (Role::Production, Role::Standby));
     berlin.fail_over(&["b"]);
