@@ -32,7 +32,6 @@ const GRACE: Duration = Duration::from_millis(250);
 pub(super) struct Active {
     pub node_id: i32,
     pub address: String,
-    /// 0: the controller is too old to tell its term and its offset.
     pub term: u64,
     pub offset: MetadataOffset,
     pub answered: Instant,

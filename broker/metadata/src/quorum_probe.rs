@@ -13,7 +13,6 @@ const LIMIT_MS: i64 = 30_000;
 pub(super) enum HeardProbe {
     #[default]
     Nothing,
-    OlderVoters,
     Synced {
         at_ms: i64,
     },
@@ -25,13 +24,12 @@ pub(super) enum HeardProbe {
 
 impl HeardProbe {
     pub(super) fn note(&mut self, told: Option<QuorumProbe>, now_ms: i64) {
-        *self = match told.map(|probe| probe.outcome) {
-            None | Some(Some(Outcome::HasOlderVoters(_))) => HeardProbe::OlderVoters,
-            Some(Some(Outcome::SyncedMsAgo(age_ms))) => {
+        *self = match told.and_then(|probe| probe.outcome) {
+            Some(Outcome::SyncedMsAgo(age_ms)) => {
                 HeardProbe::Synced { at_ms: now_ms.saturating_sub_unsigned(age_ms) }
             }
-            Some(Some(Outcome::Fault(why))) => HeardProbe::Failed { at_ms: now_ms, why },
-            Some(None) => return,
+            Some(Outcome::Fault(why)) => HeardProbe::Failed { at_ms: now_ms, why },
+            Some(Outcome::HasOlderVoters(_)) | None => return,
         };
     }
 
@@ -41,7 +39,6 @@ impl HeardProbe {
             |at_ms: i64| Observation::Seen { age_ms: now_ms.saturating_sub(at_ms), limit_ms: LIMIT_MS };
         match self {
             HeardProbe::Nothing => (Observation::Awaited { age_ms: now_ms, limit_ms: LIMIT_MS }, None),
-            HeardProbe::OlderVoters => (Observation::Unavailable, None),
             HeardProbe::Synced { at_ms } => (seen(*at_ms), None),
             HeardProbe::Failed { at_ms, why } => (seen(*at_ms), Some(why.clone())),
         }
@@ -55,6 +52,7 @@ mod tests {
     #[test]
     fn a_test_write_outlasts_an_election_but_not_its_limit() {
         let mut heard = HeardProbe::default();
+        assert!(heard.observation(60_000).0.is_overdue());
         heard.note(Some(QuorumProbe { outcome: Some(Outcome::SyncedMsAgo(3_000)) }), 1_000);
         heard.note(Some(QuorumProbe { outcome: None }), 8_000);
         assert_eq!(
@@ -62,13 +60,5 @@ mod tests {
             (Observation::Seen { age_ms: 10_000, limit_ms: LIMIT_MS }, None)
         );
         assert!(heard.observation(28_001).0.is_overdue());
-    }
-
-    #[test]
-    fn an_older_controller_makes_nothing_overdue() {
-        let mut heard = HeardProbe::default();
-        assert!(heard.observation(60_000).0.is_overdue());
-        heard.note(None, 1_000);
-        assert_eq!(heard.observation(60_000), (Observation::Unavailable, None));
     }
 }

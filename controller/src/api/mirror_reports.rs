@@ -129,7 +129,7 @@ pub async fn await_question(
     mut request: wire::ReportMirrorRequest,
 ) -> Result<wire::ReportMirrorResponse, Status> {
     let (broker, answer) = (BrokerId(request.broker_id), request.answer.take());
-    let (awaits_question, takes_requests) = (request.awaits_question, request.takes_requests);
+    let awaits_question = request.awaits_question;
     let (reporter, health) = (sender(request.broker_id, request.broker_epoch), request.health.take());
     let mut response = report_mirror(context, request)?;
     if response.error_code == 0 {
@@ -140,7 +140,7 @@ pub async fn await_question(
             context.questions.take_answer(broker, answer);
         }
         if awaits_question {
-            let next = context.questions.next_for(broker, takes_requests);
+            let next = context.questions.next_for(broker);
             response.question = context.shutdown.run_until_cancelled(next).await.flatten();
         }
     }

@@ -106,25 +106,19 @@ impl Questions {
     }
 
     /// `None`: nobody has asked for a while.
-    pub async fn next_for(&self, broker: BrokerId, takes_requests: bool) -> Option<Question> {
+    pub async fn next_for(&self, broker: BrokerId) -> Option<Question> {
         let deadline = Instant::now() + LONGEST_WAIT;
         loop {
             let asked = self.asked.notified();
-            if let Some(question) = self.oldest_for(broker, takes_requests) {
+            if let Some(question) = self.oldest_for(broker) {
                 return Some(question);
             }
             timeout_at(deadline, asked).await.ok()?;
         }
     }
 
-    fn oldest_for(&self, broker: BrokerId, takes_requests: bool) -> Option<Question> {
+    fn oldest_for(&self, broker: BrokerId) -> Option<Question> {
         let mut open = self.open.lock();
-        if !takes_requests {
-            for refused in open.extract_if(.., |open| open.broker == broker && open.is_request()) {
-                let trouble = Some("it runs an older release. Upgrade it first".to_owned());
-                let _ = refused.asker.send(Answer { trouble, ..Default::default() });
-            }
-        }
         let oldest = open
             .iter_mut()
             .find(|open| open.broker == broker && !open.is_taken && !open.asker.is_closed())?;
@@ -151,8 +145,8 @@ mod tests {
     async fn a_slow_request_holds_up_no_later_question() {
         let (questions, broker, offset) = (Questions::default(), BrokerId(1), MetadataOffset(0));
         let answering = async {
-            let slow = questions.next_for(broker, true).await.unwrap();
-            let quick = questions.next_for(broker, true).await.unwrap();
+            let slow = questions.next_for(broker).await.unwrap();
+            let quick = questions.next_for(broker).await.unwrap();
             for (question, body) in [(quick, "quick"), (slow, "slow")] {
                 questions.take_answer(broker, Answer { id: question.id, body: body.into(), trouble: None });
             }
@@ -170,14 +164,5 @@ mod tests {
         let questions = Questions::default();
         let answer = questions.await_answer(BrokerId(1), Question::default(), Duration::ZERO).await;
         assert!(answer.is_none() && questions.open.lock().is_empty());
-    }
-
-    #[tokio::test]
-    async fn an_older_broker_gets_no_request() {
-        let questions = Questions::default();
-        let (answer, taken) = futures::join!(questions.pass_on(request(), MetadataOffset(0)), async {
-            questions.oldest_for(BrokerId(1), false)
-        });
-        assert!(taken.is_none() && answer.unwrap_err().contains("older release"));
     }
 }

@@ -57,13 +57,13 @@ async fn survey(context: &ApiContext) -> Option<Outcome> {
     join(voters.len(), &answers)
 }
 
-async fn ask(context: &ApiContext, replica: &QuorumReplica) -> Option<(i32, Option<DiskProbe>)> {
+async fn ask(context: &ApiContext, replica: &QuorumReplica) -> Option<(i32, DiskProbe)> {
     let id = i32::try_from(replica.voter.node_id).ok()?;
     if id == context.node.id {
-        return Some((id, Some(context.disk.last_probe())));
+        return Some((id, context.disk.last_probe()));
     }
     let answer = context.peers.identify(id, &replica.address).await?;
     // A controller on a new disk answers at the same address, but it is not this voter.
     let is_voter = context.raft.incarnation_of(replica.voter) == Some(answer.incarnation);
-    is_voter.then(|| (id, answer.disk.and_then(|disk| disk.probe)))
+    is_voter.then_some((id, answer.disk?.probe?))
 }

@@ -22,8 +22,6 @@ const LAG_INTERVAL: Duration = Duration::from_secs(1);
 /// A new active controller knows nothing. So in every so many rounds a report goes out, even an empty one, and its
 /// answer tells the term.
 const TERM_EVERY: u32 = 5;
-/// For an older controller, which tells no term.
-const EVERYTHING_EVERY: u32 = 30;
 /// After a large report the next one waits, so the states that a failover passes in the meantime cost no report.
 const REST_FOR_A_PARTITION: Duration = Duration::from_micros(200);
 const PARTITIONS_WITHOUT_REST: usize = 100;
@@ -104,11 +102,8 @@ impl Reports {
     /// behind wakes all.
     fn begin_round(&mut self, now_ms: i64) -> HashSet<TopicIdPartition> {
         self.held = false;
-        self.rounds = (self.rounds + 1) % EVERYTHING_EVERY;
-        self.asks_term |= self.rounds.is_multiple_of(TERM_EVERY);
-        if self.rounds == 0 && self.term == Some(0) {
-            self.changed.extend(self.told.keys());
-        }
+        self.rounds = (self.rounds + 1) % TERM_EVERY;
+        self.asks_term |= self.rounds == 0;
         let (mut due, contacts) = (self.awake.take(), self.contacts.len());
         self.contacts.retain(|_, contact| contact.is_lively(now_ms));
         if self.contacts.len() < contacts {
@@ -375,13 +370,13 @@ mod tests {
     }
 
     #[test]
-    fn all_is_told_again_only_to_a_new_controller_or_to_one_that_tells_no_term() {
-        for (terms, told_again) in [([4, 4], 0), ([4, 5], 3), ([0, 0], 3)] {
+    fn all_is_told_again_only_to_a_new_controller() {
+        for (terms, told_again) in [([4, 4], 0), ([4, 5], 3)] {
             let mut reports = reports_at_rest();
             for term in terms {
                 reports.answered(Vec::new(), Some(term));
             }
-            for _ in 0..EVERYTHING_EVERY {
+            for _ in 0..TERM_EVERY {
                 reports.begin_round(0);
             }
             assert!(reports.may_send(), "it asks for the term");

@@ -24,7 +24,7 @@ use super::describe_mirrors;
 use crate::api::{BrokerContext, describe_log_dirs, handler};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// A controller that is older, or that does not know this broker yet, answers without waiting.
+/// A controller that does not know this broker yet answers without waiting.
 const SHORTEST_ROUND: Duration = Duration::from_millis(500);
 const METADATA_PATIENCE: Duration = Duration::from_secs(1);
 /// As many as a controller has HTTP connections. The asker of a further request gets no answer.
@@ -58,6 +58,7 @@ pub async fn keep_answering(broker: Arc<BrokerContext>) {
         let began = Instant::now();
         let request = ReportMirrorRequest {
             awaits_question: true,
+            // A controller of 0.7.0 passes on no request without this.
             takes_requests: true,
             answer: answer.take(),
             ..Default::default()

@@ -182,11 +182,9 @@ async fn propose(broker: &BrokerContext, proposal: TierProposal) -> Result<(), R
     let proposals = [proposal];
     let answer = broker.controller.propose_tier(&proposals, CONTROLLER_PATIENCE).await;
     let answer = answer.map_err(|error| match error {
-        // Version 0.4.0 cannot read a restore that brings ACLs.
-        ChannelError::Refused(why) => Refusal::new(
-            ErrorCode::PolicyViolation,
-            format!("the active controller has refused ({why}). If it is older than this broker, upgrade it"),
-        ),
+        ChannelError::Refused(why) => {
+            Refusal::new(ErrorCode::PolicyViolation, format!("the active controller has refused ({why})"))
+        }
         error => Refusal::new(
             ErrorCode::RequestTimedOut,
             format!("the active controller has not answered: {error}"),

@@ -70,8 +70,7 @@ impl Here<'_> {
                     let request =
                         DescribeDrainRequest { switchover: Some(Default::default()), ..Default::default() };
                     let view = Node::Here(self.peers, broker).ask(request).await?.switchover;
-                    // An older broker tells no view, and would not refuse a late write either.
-                    if view.is_none_or(|view| view.metadata_offset >= ticket.0) {
+                    if view.is_some_and(|view| view.metadata_offset >= ticket.0) {
                         return Ok(());
                     }
                     tokio::time::sleep(TICKET_PAUSE).await;
@@ -146,7 +145,6 @@ impl Here<'_> {
 
     /// While the versions stay the same, `mirroring` gives what it gave after this call. `None`: a leader tells none.
     pub async fn versions(self, leaders: &BTreeSet<BrokerId>) -> Option<Vec<Vec<i64>>> {
-        // An older broker describes its mirrors.
         let request = DescribeMirrorsRequest { version_only: true, summary_only: true, ..Default::default() };
         let asked =
             Vec::from_iter(leaders.iter().map(|leader| Node::Here(self.peers, *leader).ask(request.clone())));

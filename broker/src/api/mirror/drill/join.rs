@@ -26,7 +26,7 @@ pub fn join(parts: Vec<(BrokerId, Option<DescribedDrill>)>) -> Option<DescribedD
         all.applications.extend(part.applications);
         match part.refused_clients {
             Some(refused) => all.refused_clients.get_or_insert_default().extend(refused),
-            None => all.gaps.push(gap("has a version that does not record refused clients and logins")),
+            None => all.gaps.push(gap("has not recorded refused clients and logins")),
         }
         all.logins.extend(part.logins);
         for (list, more) in [
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_add_up_each_user_keeps_its_last_login_and_an_older_broker_is_a_gap() {
+    fn refusals_add_up_each_user_keeps_its_last_login_and_a_missing_count_is_a_gap() {
         let login = |principal: &'static str, last_ms| DrillLogin { principal: principal.into(), last_ms };
         let part = |last_ms| DescribedDrill {
             refused_clients: Some(vec![RefusedClient { count: 2, last_ms, ..Default::default() }]),
