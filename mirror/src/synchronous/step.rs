@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, SyncSettings};
+use common::config::mirror::synchronous::SyncSettings;
 use common::config::mirror::topics::has_active_patterns;
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
@@ -26,7 +26,7 @@ use crate::synchronous::witness::sync_period::has_failed_over;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Source {
     Hold(Option<DescribedHold>),
-    /// Apache Kafka, or an old metadata level.
+    /// Why not. For example, the source is Apache Kafka.
     CannotHold(String),
 }
 
@@ -99,13 +99,7 @@ impl Coordinator {
         };
         let request_id = request.id;
         let own = hold.filter(|hold| hold.id == request_id && hold.mode == request.mode);
-        if own.is_some() && !request.is_accepted && period.is_none() && request.agreement().is_some() {
-            let detail = format!(
-                "its version knows no witness. Set {AUTOMATIC_FAILOVER}=off until you have upgraded the source"
-            );
-            return Next::Wait(Reason::new(ReasonCode::SyncRefused, detail));
-        }
-        // A restored source keeps its hold's id, but not the sync period. An old source stores no period for `off`.
+        // A restored source keeps its hold's id, but not the sync period. An old release stored no period for `off`.
         let offered = request.witness.map(|offer| offer.agreement.term);
         let own = own.filter(|_| period == offered || (period.is_none() && request.agreement().is_none()));
         if own.is_none() && (request.is_accepted || hold_id >= Some(request_id)) {

@@ -84,13 +84,10 @@ async fn read_keys(client: &SourceClient, mirror: &str) -> Result<Result<Keys, &
     let (Response::DescribeMirrors(described), _) = client.call(request.into()).await? else {
         return Err(unexpected("DescribeMirrors"));
     };
-    Ok(match described.mirrors.into_iter().find(|one| one.error_code == 0).map(|one| one.inheritable) {
-        None => Err(NO_MIRROR),
-        Some(None) => Err("the brokers of the other cluster are too old to tell these keys"),
-        Some(Some(configs)) => {
-            Ok(inheritable(configs.iter().filter_map(|one| Some((one.name.as_str(), one.value.as_deref()?)))))
-        }
-    })
+    let configs =
+        described.mirrors.into_iter().find(|one| one.error_code == 0).and_then(|one| one.inheritable);
+    let Some(configs) = configs else { return Ok(Err(NO_MIRROR)) };
+    Ok(Ok(inheritable(configs.iter().filter_map(|one| Some((one.name.as_str(), one.value.as_deref()?))))))
 }
 
 /// Changes no mirror yet. The controller sets the keys together with the operation's own change. `None`: there is

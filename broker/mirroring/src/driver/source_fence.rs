@@ -43,7 +43,6 @@ const PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(2);
 /// The number of fences does not show each change at the source.
 const NAME_TOPICS_AFTER: Duration = Duration::from_secs(30);
-const TOO_OLD: &str = "the source is below metadata level 4";
 
 pub async fn run(mirroring: Arc<Mirroring>, controller: Arc<ControllerChannel>, shutdown: CancellationToken) {
     let mut images = mirroring.cache.watch();
@@ -241,9 +240,6 @@ impl Fencer {
         seen: &Seen,
         names_topics: bool,
     ) -> Result<Result<SourceFenceAnswer, String>, SourceFailure> {
-        if !Box::pin(client.serves(ApiKey::AlterSiteRole)).await? {
-            return Ok(Err(TOO_OLD.to_owned()));
-        }
         let address = own_address(&self.mirroring, &seen.image);
         let request = source_fence::request(&seen.image, &self.mirror, &seen.order, &address, names_topics);
         let (Response::AlterSiteRole(response), _) =
@@ -252,7 +248,9 @@ impl Fencer {
             return Err(unexpected("AlterSiteRole"));
         };
         Ok(match ErrorCode::from_peer(response.error_code) {
-            ErrorCode::None => response.fence.ok_or_else(|| TOO_OLD.to_owned()),
+            ErrorCode::None => {
+                response.fence.ok_or_else(|| "the source has not reported on the fence".to_owned())
+            }
             ErrorCode::MirrorAuthorizationFailed => {
                 Err("the mirror's user needs ALTER on the mirror at the source".to_owned())
             }

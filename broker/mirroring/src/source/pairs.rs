@@ -50,7 +50,7 @@ pub async fn ask(
             answer.mirrors.note_standings(&own_id, &view.topics);
             answer.other_half = view.progress.map(|_| view.mirror_name.to_string());
             // A site that was formatted anew does not know the ids of its topics.
-            names_mirrors = view.names_last_mirrors && topics.iter().all(|topic| !topic.topic_id.is_nil());
+            names_mirrors = topics.iter().all(|topic| !topic.topic_id.is_nil());
         }
     }
     if !names_mirrors && !answer.mirrors.names.is_empty() {
@@ -59,7 +59,7 @@ pub async fn ask(
     Ok(Some(answer))
 }
 
-/// Version 0.4.0 tells the mirror of a topic only in the list of all its partitions.
+/// Without the ids of the topics, only the list of all partitions tells their mirrors.
 async fn read_partitions(
     client: &SourceClient,
     topics: &[OperationTopic],

@@ -363,9 +363,7 @@ impl Findings {
             let paused = mirror.pause.as_ref().map(|_| ReasonCode::Paused);
             match paused.or(of(Some(topic))).or(of(None)) {
                 Some(code) => Some(Reason::new(ReasonCode::SourceNotReady, code.text())),
-                None if mirror.readiness.is_none() => {
-                    unchecked("and its brokers are too old to judge that copy")
-                }
+                None if mirror.readiness.is_none() => unchecked("and its brokers have not judged that copy"),
                 None => started_late.contains(topic).then(|| {
                     Reason::new(
                         ReasonCode::StartPoint,

@@ -130,7 +130,7 @@ fn judge(response: &ConfirmCopiesResponse, folder: Uuid) -> Result<(), String> {
     let error = ErrorCode::from_peer(response.error_code);
     Err(match &response.answer {
         _ if error != ErrorCode::None => format!("refuses the mirror's user ({})", error.name()),
-        None => "runs a version without automatic failover. Upgrade the source".to_owned(),
+        None => "has not reported on its witness".to_owned(),
         Some(answer) if answer.anchored_folder == folder => return Ok(()),
         Some(answer) => match answer.trouble {
             AnchorTrouble::NoStore => {

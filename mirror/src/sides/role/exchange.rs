@@ -149,15 +149,6 @@ fn with_copy(mut role: SiteRole, request: &AlterSiteRoleRequest) -> SiteRole {
     role
 }
 
-/// Version 0.4.0 sends both names of a pair. The sender has the one that this cluster does not have.
-fn senders_mirror<'a>(role: &SiteRole, request: &'a AlterSiteRoleRequest) -> &'a str {
-    match (&request.asking, &request.reverse_name) {
-        (Some(asking), _) => &asking.name,
-        (None, Some(reverse)) if role.has_local(&request.mirror_name) => reverse,
-        (None, _) => &request.mirror_name,
-    }
-}
-
 fn noticed(
     image: &MetadataImage,
     old: &SiteRole,
@@ -179,7 +170,7 @@ fn noticed(
         let notice = Notice { address: request.peer_address.as_str().into(), keeps_listener, topics };
         let mut new = changed(old, Role::Superseded, Cause::Notice, request.generation, image.offset.next());
         if let Some(pair) = &mut new.pair {
-            pair.remote = Some(senders_mirror(old, request).into());
+            pair.remote = Some(lookup::senders_mirror(request).into());
         }
         // The first sender of two still claims production, and says so with its next notice.
         return Some(SiteRole {

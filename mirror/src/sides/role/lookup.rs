@@ -50,6 +50,11 @@ pub fn of_request(image: &MetadataImage, request: &AlterSiteRoleRequest) -> Aske
     AskedPair { role, is_stored: stored.is_some(), partner }
 }
 
+/// A request that this cluster makes itself on behalf of its copy has only one name.
+pub(super) fn senders_mirror(request: &AlterSiteRoleRequest) -> &str {
+    request.asking.as_ref().map_or(&request.mirror_name, |asking| &asking.name).as_str()
+}
+
 struct Lookup<'a> {
     image: &'a MetadataImage,
     request: &'a AlterSiteRoleRequest,
@@ -75,11 +80,6 @@ impl<'a> Lookup<'a> {
         AskedPair { role, is_stored: stored.is_some(), partner: None }
     }
 
-    /// Version 0.4.0 does not say which name belongs to which site.
-    fn both_names(&self) -> [Option<&'a str>; 2] {
-        [Some(self.request.mirror_name.as_str()), self.request.reverse_name.as_deref()]
-    }
-
     fn copies_from_asker(&self, mirror: &str) -> bool {
         match source_of(self.image, mirror) {
             "" => self.image.roles.of_local(mirror).is_some_and(|role| *role.peer_cluster_id == *self.asker),
@@ -88,10 +88,8 @@ impl<'a> Lookup<'a> {
     }
 
     fn stored_for_asker(&self) -> Option<&'a SiteRole> {
-        let asking = self.request.asking.as_ref();
-        let names = asking.map_or(self.both_names(), |asking| [Some(asking.name.as_str()), None]);
         let all = self.image.roles.own.values().map(Arc::as_ref);
-        all.filter(|role| names.into_iter().flatten().any(|name| role.has_remote(self.asker, name)))
+        all.filter(|role| role.has_remote(self.asker, senders_mirror(self.request)))
             .min_by_key(|role| *role.name != *self.request.mirror_name)
     }
 
@@ -111,7 +109,7 @@ impl<'a> Lookup<'a> {
     fn named_mirror(&self) -> Option<&'a str> {
         let named = match &self.request.asking {
             Some(asking) => asking.partner.as_deref(),
-            None => self.both_names().into_iter().flatten().find(|name| self.copies_from_asker(name)),
+            None => Some(self.request.mirror_name.as_str()).filter(|name| self.copies_from_asker(name)),
         };
         named.filter(|name| {
             self.samples.is_empty()

@@ -32,11 +32,12 @@ fn a_hold_in_a_term_that_the_request_does_not_name_is_lost() {
 }
 
 #[test]
-fn a_source_that_drops_the_term_has_accepted_only_off() {
-    let old_source = seen(Some(hold(ID)));
-    assert_eq!(waits(next(&offering(Mode::On, false), &old_source)), Some(ReasonCode::SyncRefused));
+fn a_stored_hold_without_a_term_counts_only_for_off() {
+    let stored = seen(Some(hold(ID)));
+    let lost = SyncReport::HoldLost { request_id: Some(ID), hold_id: Some(ID), term: None };
+    assert_eq!(next(&offering(Mode::On, false), &stored), Next::Report(lost));
     assert_eq!(
-        next(&offering(Mode::Off, false), &old_source),
+        next(&offering(Mode::Off, false), &stored),
         Next::Report(SyncReport::Accepted { request_id: ID })
     );
 }

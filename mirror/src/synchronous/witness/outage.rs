@@ -16,8 +16,7 @@ pub fn lasting_ms(settings: &Settings) -> i64 {
     LASTING_MS.max(settings.timeout_ms)
 }
 
-/// What the source's brokers have reported to one broker of the standby. The standby measures the time itself, so this
-/// also works with a source of an older release.
+/// What the source's brokers have reported to one broker of the standby. The standby measures the time itself.
 #[derive(Clone, Debug, Default)]
 pub struct SourceOutage {
     /// By address: the first and the last of an unbroken row of answers that report trouble with the witness.

@@ -81,9 +81,7 @@ impl<'a> Questions<'a> {
             .into_iter()
             .filter_map(|answer| answer.switchover)
             .max_by_key(|view| view.metadata_offset);
-        newest.ok_or_else(|| {
-            "its brokers are too old for operations; use `kagami mirror switchover`".to_owned()
-        })
+        newest.ok_or_else(|| "its brokers have not reported on the switchover".to_owned())
     }
 
     /// An error: no broker has answered.
