@@ -6,7 +6,7 @@
 //!
 //! - `table` has all that is fixed for each code. `evidence` has the questions of the readiness check.
 //! - `acl_command` and `kafka_tools` write the suggested commands.
-//! - `sentences` finds the codes in stored records and in the answers of older nodes.
+//! - `sentences` finds the codes in stored records.
 //! - `past_retention` and `tier_figures` have the figures that a broker's logs report beside their reasons.
 //!
 //! Each layer of a broker uses this crate, so it has no rules of mirroring: a change here compiles them all again.

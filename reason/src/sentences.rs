@@ -1,15 +1,13 @@
-//! PURE: the only module that reads our own sentences (ADR 129). Stored records and older nodes have nothing else.
+//! PURE: the only module that reads our own sentences (ADR 129). Stored records have nothing else.
 //! Where a typed field can come with a sentence, that field wins. The words that this module reads never change.
 
-use common::config::mirror::COPIES_NO_GROUPS;
 use common::config::mirror::topics::{EXCLUDE, INCLUDE};
 use common::metadata::commands::MirrorCommand;
-use protocol::mirror::describe_mirrors::{DescribedMirror, GroupOffsets, PartitionDetail};
+use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail};
 use protocol::mirror::reason::DescribedReason;
 
 use super::{ReasonArgument, ReasonCode, SEPARATOR};
 
-pub const COULD_NOT_ASK: &str = "could not ask the source: ";
 pub(crate) const GRANT_AT_SOURCE: &str = "kagami acl add --cluster SOURCE ";
 pub const FENCE_DENIED: &str =
     "the mirror's user needs ALTER on the mirror and ALTER_CONFIGS on the topics at the source";
@@ -73,29 +71,12 @@ pub fn argument_of(reason: &DescribedReason) -> Option<ReasonArgument> {
 }
 
 pub fn source_error_code(told: &DescribedMirror) -> Option<ReasonCode> {
-    match &told.source_error_parts {
-        Some(parts) => ReasonCode::from_name(parts.code.as_deref()?),
-        None => codes_in(told.source_error.as_deref()?).first().copied(),
-    }
+    ReasonCode::from_name(told.source_error_parts.as_ref()?.code.as_deref()?)
 }
 
 /// For a text that says already that the source could not be asked.
 pub fn source_error_cause(told: &DescribedMirror) -> Option<&str> {
-    match &told.source_error_parts {
-        Some(parts) => Some(parts.cause.as_str()),
-        None => Some(told.source_error.as_deref()?.trim_start_matches(COULD_NOT_ASK)),
-    }
-}
-
-pub fn obstacle_code(told: &GroupOffsets) -> Option<ReasonCode> {
-    match &told.obstacle_code {
-        Some(name) => ReasonCode::from_name(name),
-        None => codes_in(told.obstacle.as_deref()?).first().copied(),
-    }
-}
-
-pub fn copies_no_groups(told: &GroupOffsets) -> bool {
-    told.is_off || told.obstacle.as_deref() == Some(COPIES_NO_GROUPS)
+    Some(told.source_error_parts.as_ref()?.cause.as_str())
 }
 
 // The metadata stores the following sentences without typed fields.
@@ -168,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_words_of_older_brokers_are_understood_also_in_a_pause() {
+    fn the_words_of_a_record_are_understood_also_in_a_pause() {
         for (sentence, codes) in [
             ("the mirror is paused", &[Paused][..]),
             ("source is this cluster: a; check bootstrap.servers", &[OwnCluster]),

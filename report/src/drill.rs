@@ -141,7 +141,7 @@ pub fn names_text(drill: &DescribedDrill) -> String {
 pub fn refusals_text(drill: &DescribedDrill) -> String {
     let lines = match &drill.refused_clients {
         Some(all) => all.iter().map(refusals::line).collect(),
-        None => vec!["not known, because the brokers are too old to count them".to_owned()],
+        None => vec!["not known, because no broker has counted them".to_owned()],
     };
     sections(vec![("Refused clients", lines)])
 }

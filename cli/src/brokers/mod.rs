@@ -123,8 +123,8 @@ async fn drain(id: i32, options: &Options) -> Result<(), Failure> {
     preview::show(&survey, &plan);
     if broker.is_registered {
         let mark = (DRAINED_BROKERS, Edit::Append, &*id.to_string());
-        if let Err(too_old) = moves::configure(&mut session, mark, options.dry_run).await? {
-            eprintln!("warning: new partitions can still be placed on broker {id}: {too_old}");
+        if let Err(refusal) = moves::configure(&mut session, mark, options.dry_run).await? {
+            eprintln!("warning: new partitions can still be placed on broker {id}: {refusal}");
         }
     }
     let address = survey.addresses.get(&id);

@@ -42,7 +42,7 @@ fn text(value: &str) -> StrBytes {
     StrBytes::from_string(value.to_owned())
 }
 
-/// Changes a config of the whole cluster. The inner error: the cluster is too old to have the key.
+/// Changes a config of the whole cluster. The inner error: the cluster refuses the config, as Apache Kafka does.
 pub async fn configure(
     session: &mut Session,
     (key, edit, value): (&str, Edit, &str),

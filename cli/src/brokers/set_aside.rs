@@ -43,10 +43,7 @@ impl SetAside {
             Err(failure) => return SetAside::unknown(broker, &failure.to_string()),
         };
         let Some(found) = response.set_aside else {
-            return SetAside::unknown(
-                broker,
-                "it has not listed its files, which needs version 0.5 or later",
-            );
+            return SetAside::unknown(broker, "it has not listed its files");
         };
         let (unreadable, folders): (Vec<_>, Vec<_>) = found.into_iter().partition(|folder| folder.files < 0);
         let unknown = unreadable.first().map(|folder| format!("it cannot read {}", folder.path.as_str()));

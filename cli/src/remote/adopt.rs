@@ -106,7 +106,7 @@ fn show(id: OwnerId, told: &AdoptOwnerResponse, cluster: &str) {
         show_folder(id, told, cluster);
     }
     match told.loss.as_deref().map(loss_sentences) {
-        None => println!("This broker is too old to look for records that only these objects have."),
+        None => println!("It is not known whether only these objects have some records."),
         Some(lost) if lost.is_empty() => {}
         Some(lost) => {
             println!(

@@ -199,9 +199,7 @@ fn show(request: &RestoreTopicRequest, told: &RestoreTopicResponse, cluster: &st
 
 fn show_acls(told: &RestoreTopicResponse) {
     let Some(acls) = &told.acls else {
-        println!(
-            "  ACLs           not checked, because the broker is older. The new topic may be open to everybody"
-        );
+        println!("  ACLs           not known. The new topic may be open to everybody");
         return;
     };
     if acls.is_empty() {
@@ -220,9 +218,7 @@ fn show_acls(told: &RestoreTopicResponse) {
 fn show_older(request: &RestoreTopicRequest, told: &RestoreTopicResponse) {
     let before = rfc3339(request.before_ms);
     let Some(older) = &told.older else {
-        println!(
-            "  Missing        not known: the broker is too old to look for older records behind the ends"
-        );
+        println!("  Missing        not known");
         return;
     };
     for OlderRecords { partition_index, records, offsets: stretches, end, unread_offsets } in older {

@@ -23,6 +23,7 @@ use protocol::mirror::describe_mirrors::{
 };
 use protocol::mirror::evidence::DescribedEvidence;
 use protocol::mirror::push_state::{DescribedPush, PUSHING};
+use protocol::mirror::reason::SourceErrorParts;
 use protocol::mirror::roles::{DescribedRole, DescribedSite, Role as SiteRole};
 use protocol::mirror::tier::DescribedTier;
 
@@ -73,12 +74,17 @@ fn told(broker: i32, details: Vec<PartitionDetail>) -> Told {
         mirror_name: "dr".into(),
         topics,
         source_error,
+        source_error_parts: error_parts("timed out"),
         source_cluster_id: Some("p".into()),
         readiness: Some(Vec::new()),
         evidence: evidence(None),
         ..Default::default()
     };
     Told { broker, at_ms: NOW_MS, mirror }
+}
+
+fn error_parts(cause: &'static str) -> Option<Box<SourceErrorParts>> {
+    Some(Box::new(SourceErrorParts { code: None, cause: cause.into() }))
 }
 
 pub fn names(name: &str) -> Access {
@@ -156,6 +162,7 @@ fn the_wait_gives_the_first_round_of_group_offsets_some_time() {
         Some(GroupOffsets {
             full_round_ended_ms_ago,
             obstacle: obstacle.map(Into::into),
+            is_off: obstacle == Some(COPIES_NO_GROUPS),
             ..Default::default()
         })
     };
@@ -205,6 +212,7 @@ fn a_mirror_without_topics_is_not_healthy_while_its_first_question_is_open() {
     for (error, code) in [(None, "not_known"), (Some("refused"), "first_contact")] {
         let mut part = told(1, vec![]);
         (part.mirror.source_cluster_id, part.mirror.source_error) = (None, error.map(Into::into));
+        part.mirror.source_error_parts = error.and_then(error_parts);
         part.mirror.readiness = Some(vec![open.clone()]);
         let status = judged(report(&[part]));
         let codes = Vec::from_iter(status.findings().into_iter().map(|found| found.code));

@@ -70,7 +70,6 @@ fn name_of(topic: &MetadataResponseTopic) -> Option<&StrBytes> {
     topic.name.as_ref().map(|name| &name.0)
 }
 
-/// An older broker ignores the names, and describes its mirrors. The summary keeps that answer short.
 fn question(names: Vec<StrBytes>) -> DescribeMirrorsRequest {
     DescribeMirrorsRequest { tiered_topics: Some(names), summary_only: true, ..Default::default() }
 }

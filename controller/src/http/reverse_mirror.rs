@@ -65,8 +65,9 @@ pub(super) async fn choose_reverse_mirror(
     if listed.mirrors.is_empty() {
         client.require_right_to_empty_list(ApiKey::ListMirrors)?;
     }
-    let name =
-        listed.reverse_mirror.ok_or_else(|| ApiError::invalid("first upgrade the active controller"))?;
+    let name = listed
+        .reverse_mirror
+        .ok_or_else(|| ApiError::invalid("the active controller has named no reverse mirror"))?;
     let exists = listed.mirrors.iter().any(|mirror| mirror.mirror_name == name);
     Ok(Json(ReverseMirror { name: name.to_string(), exists }))
 }

@@ -10,7 +10,7 @@ use common::words::total_if_known;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 use protocol::mirror::preview::{PreviewMirrorOperationRequest, PreviewReason, PreviewSummary, TopicCounts};
 
-use crate::operation::{addition, refusals};
+use crate::operation::refusals;
 use crate::reason::{Reason, ReasonCode, Refusal};
 
 /// A stored summary has at most so many topics, and so many reasons.
@@ -40,7 +40,7 @@ pub fn unstored(request: &PreviewMirrorOperationRequest) -> MirrorOperation {
 }
 
 impl Preview {
-    /// For a plan that a client has gathered: from several leaders, or from older brokers.
+    /// For a plan that a client has gathered from several leaders.
     pub fn of(operation: &MirrorOperation, plan: Vec<PlannedTopic>) -> Preview {
         Preview { summary: judged(operation, &plan), plan }
     }
@@ -55,16 +55,6 @@ impl Preview {
             )
         });
         self.summary.reasons.extend(staying);
-    }
-
-    /// For a caller that needs each partition to be copied at once. An add alone tolerates some waits.
-    pub fn refuse_waits(&mut self) {
-        let waits =
-            self.plan.iter().filter_map(|topic| addition::obstacles(topic).find(|one| !one.may_pass()));
-        let waits = Vec::from_iter(waits);
-        if !waits.is_empty() && self.obstacles().next().is_none() {
-            self.summary = summary(&Vec::from_iter(&self.plan), &waits);
-        }
     }
 
     pub fn obstacles(&self) -> impl Iterator<Item = &PreviewReason> {

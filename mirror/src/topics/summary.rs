@@ -1,7 +1,6 @@
 //! PURE: sums up the partitions of a mirror in groups with the same state, so that a large mirror has a short answer.
 //!
-//! A node makes the groups for "summary only" of DescribeMirrors. An older node ignores that flag, and then the client
-//! makes the same groups.
+//! A node makes the groups for "summary only" of DescribeMirrors.
 
 use std::collections::BTreeMap;
 

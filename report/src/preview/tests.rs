@@ -58,10 +58,7 @@ fn only_an_add_without_a_consent_may_wait_for_a_read_only_source() {
     let waits =
         PlannedPartition { reason_code: "read_only_source".into(), older_records: 0, ..Default::default() };
     let plan = || vec![topic("a", vec![waits.clone()])];
-    let mut found = preview(Kind::Add, plan());
-    assert!(codes(&found).is_empty());
-    found.refuse_waits();
-    assert_eq!(codes(&found), ["read_only_source"]);
+    assert!(codes(&preview(Kind::Add, plan())).is_empty());
     assert_eq!(codes(&preview(Kind::Undo, plan())), ["read_only_source"]);
     let mut cutting = MirrorOperation { kind: Kind::Add, ..Default::default() };
     cutting.consent.delete_local_records = true;

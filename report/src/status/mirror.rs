@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use common::config::mirror::purpose;
 use common::mirror_state::MirrorState;
 use common::words::{clock, count, duration_ms, number};
-use kagami_mirror::reason::sentences::{copies_no_groups, source_error_cause, source_error_code};
+use kagami_mirror::reason::sentences::{source_error_cause, source_error_code};
 use kagami_mirror::reason::{Reason, ReasonCode, codes_of};
 use kagami_mirror::status::answers::cannot_ask_source;
 use kagami_mirror::status::readiness::{BEHIND_MS, of_partition};
@@ -499,7 +499,7 @@ impl MirrorStatus {
             .described
             .group_offsets
             .as_ref()
-            .is_some_and(|told| told.full_round_ended_ms_ago >= 0 || copies_no_groups(told));
+            .is_some_and(|told| told.full_round_ended_ms_ago >= 0 || told.is_off);
         self.hears_source() && !is_settled
     }
 

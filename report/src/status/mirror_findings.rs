@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::config::mirror::topics::INCLUDE;
 use common::words::{clock, count, some_of};
-use kagami_mirror::reason::sentences::copies_no_groups;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::sides::third_site::is_truncation;
 use kagami_mirror::status::readiness::BEHIND_MS;
@@ -512,7 +511,7 @@ impl MirrorStatus {
             found.details = causes.map(|text| Detail { topics: BTreeSet::new(), text }).collect();
         }
         let is_recent = (0..=BEHIND_MS).contains(&told.full_round_ended_ms_ago);
-        let obstacle = told.obstacle.as_deref().filter(|_| !is_recent && !copies_no_groups(told));
+        let obstacle = told.obstacle.as_deref().filter(|_| !is_recent && !told.is_off);
         let texts = obstacle
             .map(str::to_owned)
             .into_iter()

@@ -26,7 +26,7 @@ use super::finding::{Finding, Severity};
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
     reasons: Vec<DescribedReason>,
-    /// A controller or an older broker has answered, and these give no verdict.
+    /// A controller has answered, which gives no verdict.
     is_partial: bool,
     evidence: Vec<Evidence>,
     reporters: Reporters,
@@ -58,7 +58,7 @@ impl Verdict {
         self.reasons.extend(part.into_iter().flatten());
     }
 
-    /// The evidence of one node. `None`: the node is older or a controller.
+    /// The evidence of one node. `None`: the node is a controller.
     pub fn add_evidence(&mut self, part: Option<&[DescribedEvidence]>) {
         match part {
             Some(part) => self.evidence.extend(part.iter().filter_map(Evidence::from_described)),
@@ -157,7 +157,7 @@ impl Verdict {
                 Severity::Warning,
                 "the readiness check has not run in full",
             )
-            .so("A controller or an older broker has answered, and these do not run it.")
+            .so("A controller has answered, and only brokers run it.")
         });
         Finding::of_reasons(&self.reasons)
             .into_iter()

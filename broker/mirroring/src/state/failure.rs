@@ -3,7 +3,6 @@
 use std::fmt;
 
 pub use kagami_mirror::reason::ReasonCode as FailureKind;
-use kagami_mirror::reason::sentences::COULD_NOT_ASK;
 use protocol::ErrorCode;
 use protocol::mirror::reason::SourceErrorParts;
 
@@ -106,7 +105,7 @@ impl SourceFailure {
 impl fmt::Display for SourceFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            SourceFailure::CouldNotAsk(why) => write!(f, "{COULD_NOT_ASK}{why}"),
+            SourceFailure::CouldNotAsk(why) => write!(f, "could not ask the source: {why}"),
             SourceFailure::Denied(why) => write!(f, "{}: {why}", FailureKind::SourceDenies.text()),
             SourceFailure::OwnLog(why) => f.write_str(why),
             SourceFailure::Failed(reason) => reason.fmt(f),

@@ -341,7 +341,7 @@ impl Preview {
                     .filter(|then| then.partition == one.partition && then.topic == one.topic);
                 let then = then.or_else(|| by_name.get(&(&one.topic, one.partition)).copied());
                 let now = facts_of(one, asked_ms);
-                // Controllers and older brokers tell nothing of the source after a release.
+                // Controllers tell nothing of the source after a release.
                 let then = then.map(|one| facts_of(one, *at_ms)).unwrap_or_default();
                 PartitionFacts {
                     missing: then.missing.or(now.missing),

@@ -287,10 +287,7 @@ impl Preview {
             ));
         }
         if self.look.verdict.is_ready().is_none() {
-            rows.push((
-                "Not checked",
-                "a controller or an older broker cannot run the readiness check.".to_owned(),
-            ));
+            rows.push(("Not checked", "a controller cannot run the readiness check.".to_owned()));
         }
         rows
     }

@@ -12,7 +12,7 @@ use common::mirror_state::MirrorState;
 use common::words;
 use kagami_mirror::operation::switchover::Side;
 use kagami_mirror::operation::switchover::checks::stops_switchover;
-use kagami_mirror::reason::{ReasonCode, sentences};
+use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::topics::partitions::DescribedPartition;
 use kagami_report::status::verdict::{Verdict, code, sentence};
 use protocol::mirror::alter_fence::TopicStanding;
@@ -82,7 +82,7 @@ async fn report_of_offsets(pair: &mut Pair) -> Option<GroupOffsets> {
 /// A longer `--max-pause` helps only a round that waits.
 fn no_full_round(offsets: &GroupOffsets) -> String {
     let obstacle = offsets.obstacle.as_deref();
-    let code = sentences::obstacle_code(offsets);
+    let code = offsets.obstacle_code.as_deref().and_then(ReasonCode::from_name);
     let cause = obstacle.map(|why| format!(": {}", printable(why))).unwrap_or_default();
     let advice = if obstacle.is_none() || code == Some(ReasonCode::WaitsForRecords) {
         ". If a transaction at the source is still open, give a longer --max-pause"
@@ -140,12 +140,10 @@ mod tests {
 
     #[test]
     fn a_round_that_does_not_end_names_its_obstacle() {
-        let waits = "newer offsets wait for the records of a-0";
         let loads = "group g: the offsets could not be stored here: COORDINATOR_LOAD_IN_PROGRESS";
         for (obstacle, code, advises) in [
             (None, None, true),
             (Some("other words"), Some("waits_for_records"), true),
-            (Some(waits), None, true),
             (Some(loads), Some("not_known"), false),
         ] {
             let told = no_full_round(&GroupOffsets {

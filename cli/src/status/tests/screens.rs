@@ -27,7 +27,7 @@ fn answer(details: Vec<PartitionDetail>, offsets_ms_ago: i64, reasons: &[Reason]
     let mut part = told(1, details);
     part.mirror.readiness = Some(reasons.iter().map(Reason::described).collect());
     part.mirror.patterns_active = true;
-    part.mirror.source_error = None;
+    (part.mirror.source_error, part.mirror.source_error_parts) = (None, None);
     part.mirror.group_offsets = Some(GroupOffsets {
         full_round_began_ms_ago: offsets_ms_ago,
         full_round_ended_ms_ago: offsets_ms_ago,
@@ -85,6 +85,7 @@ fn a_dead_source_is_one_finding() {
     ];
     let mut part = answer(vec![silent(); 3], 501_500, &reasons);
     (part.mirror.source_error, part.mirror.listing_fails) = (Some(error.into()), true);
+    part.mirror.source_error_parts = error_parts(error.trim_start_matches("could not ask the source: "));
     let status = judged(report(&[part]));
     assert_eq!(status.findings().len(), 1);
     assert_screen("dead-source", &status);

@@ -36,8 +36,7 @@ pub async fn is_paused(session: &mut Session, mirror: &str) -> Result<bool, Fail
     Ok(send(session, request).await?.changed)
 }
 
-/// Gives the refusal that DeleteMirror would give. An old controller would ignore a new flag there, and delete.
-/// `false`: there is no such mirror.
+/// Gives the refusal that DeleteMirror would give. `false`: there is no such mirror.
 pub async fn check_delete(session: &mut Session, mirror: &str) -> Result<bool, Failure> {
     let what = format!("mirror {mirror}");
     let response = session.change(&what, request(mirror, action::CHECK_DELETE, None)).await?.response;

@@ -12,7 +12,7 @@ use crate::session::Session;
 
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
-/// Asks until `is_final` holds or the time is over. `None`: the brokers are older, or have not reported on this drill.
+/// Asks until `is_final` holds or the time is over. `None`: the brokers have not reported on this drill.
 pub async fn describe_drill(
     session: &mut Session,
     (mirror, id): (&str, Uuid),

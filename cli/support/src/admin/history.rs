@@ -139,9 +139,7 @@ impl Command {
             command: self.note(),
             ..Default::default()
         };
-        if let Err(failure) = tell(session, request).await
-            && !session.lacks(ApiKey::ControlMirror)
-        {
+        if let Err(failure) = tell(session, request).await {
             eprintln!(
                 "warning: the history may lack this failover ({failure}). If you have given up an undo or a \
                  failback, the cluster may still carry it out. In that case repeat this command"
