@@ -10,7 +10,7 @@ use common::words::total_if_known;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 use protocol::mirror::preview::{PreviewMirrorOperationRequest, PreviewReason, PreviewSummary, TopicCounts};
 
-use crate::operation::{addition, refusals};
+use crate::operation::refusals;
 use crate::reason::{Reason, ReasonCode, Refusal};
 
 /// A stored summary has at most so many topics, and so many reasons.
@@ -40,7 +40,7 @@ pub fn unstored(request: &PreviewMirrorOperationRequest) -> MirrorOperation {
 }
 
 impl Preview {
-    /// For a plan that a client has gathered: from several leaders, or from older brokers.
+    /// For a plan that a client has gathered from several leaders.
     pub fn of(operation: &MirrorOperation, plan: Vec<PlannedTopic>) -> Preview {
         Preview { summary: judged(operation, &plan), plan }
     }
