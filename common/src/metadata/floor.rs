@@ -35,7 +35,7 @@ pub fn reads_floor(program: &KnownLevels) -> bool {
 impl MetadataImage {
     /// The image of a cluster that is not yet founded has no level at all.
     pub fn is_below_floor(&self) -> bool {
-        self.cluster_id.is_some() && self.metadata_level() < FLOOR_LEVEL
+        !self.features.is_empty() && self.metadata_level() < FLOOR_LEVEL
     }
 
     /// Older programs read this record, so it can stand in a log of any level.
@@ -54,7 +54,6 @@ mod tests {
     fn only_a_founded_cluster_below_the_floor_is_raised() {
         let mut image = MetadataImage::default();
         assert_eq!(image.raise_to_floor(), None);
-        image.cluster_id = Some("here".into());
         for level in 1..=METADATA_LEVEL {
             image.features.insert(METADATA_FEATURE.to_owned(), level);
             assert_eq!(image.raise_to_floor().is_some(), level < FLOOR_LEVEL, "{level}");
