@@ -38,6 +38,7 @@ import round_trip
 import scripted
 import synchronous
 import tiering
+import verbs
 import witness
 from stage import KAGAMI, OTHER_BUILD, SCRIPTS, Build, Stage
 
@@ -62,6 +63,15 @@ class Part:
 
 def outage_part(name: str, seconds: int, runs: int, title: str, shape: outage.Shape, goal: str = "") -> Part:
     return Part(name, seconds, runs, title, partial(outage.measure, shape=shape), goal, "in turn")
+
+
+def verbs_parts(name: str, seconds: int, shape: verbs.Shape) -> list[Part]:
+    size = f"with {shape.partitions:,} partitions" + f", {shape.round_trip_ms} ms away" * bool(shape.round_trip_ms)
+    return [
+        Part(f"verbs-{name}", seconds, 1, f"Each verb, route and page {size}", partial(verbs.measure, shape=shape)),
+        Part(f"store-{name}", seconds // 2, 1, f"The verbs of a backup {size}",
+             partial(verbs.measure_backup, shape=shape)),
+    ]
 
 
 GROUPS = {
@@ -155,6 +165,19 @@ GROUPS = {
         Part("moving-leader", 120, 3, "A lost broker while the quorum's leadership moves every 2 s",
              moving_leader.measure, "writes 3 s after a crash, and a failover within 10 s", "in turn"),
         Part("instructions", 120, 1, "The instructions of the nodes for fixed work", instructions.count),
+    ],
+    "verbs": [
+        *verbs_parts("15", 40, verbs.Shape(15)),
+        *verbs_parts("1000", 60, verbs.Shape(1000)),
+        *verbs_parts("10000", 240, verbs.Shape(10_000)),
+        *verbs_parts("15-far", 60, verbs.Shape(15, 50)),
+        *verbs_parts("1000-far", 120, verbs.Shape(1000, 50)),
+        *verbs_parts("10000-far", 400, verbs.Shape(10_000, 50)),
+        Part("verbs-goals", 50, 1, "Three verbs with 10,000 partitions",
+             partial(verbs.measure, shape=verbs.Shape(10_000, is_brief=True)),
+             "`create` in 4 s, `verify` in 3 s, and `switchover` in 5 s"),
+        Part("quiet-night", 30, 1, "`backup run --once` with 3,000 partitions",
+             partial(verbs.measure_backup, shape=verbs.Shape(3000, is_brief=True)), "2 s without new records"),
     ],
     "scenarios": [
         Part("clients", 55, 1, "How soon running clients work again",
