@@ -1,6 +1,7 @@
 //! Mirroring between clusters of real processes.
 
 mod lacking_source;
+mod many_partitions;
 pub mod relay;
 mod t01_create;
 mod t04_add;

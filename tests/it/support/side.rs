@@ -131,6 +131,16 @@ impl Side {
         brokers.into_iter().filter(|id| !self.paused.contains(id) && self.cluster.is_running(*id)).collect()
     }
 
+    /// How many requests of an API the first broker has answered.
+    pub async fn requests(&self, api: &str) -> Result<u64> {
+        let page = kagami_tests::http::get(&self.cluster.metrics_address(1), "/metrics").await?.body;
+        let name = format!("kagami_requests_total{{api=\"{api}\"}} ");
+        Ok(page
+            .lines()
+            .find_map(|line| line.strip_prefix(&name))
+            .map_or(Ok(0), |count| count.trim().parse())?)
+    }
+
     /// The operator's command: exit code, output, error output.
     pub async fn run_kagami(&self, arguments: &[&str]) -> Result<(i32, String, String)> {
         let mut command = Command::new(binary("kagami")?);

@@ -117,8 +117,14 @@ impl Plan {
         let leader = client.metadata(Some(std::slice::from_ref(topic))).await?.leader_of(topic, one.id)?;
         let address = leader.address();
         let at = At { topic: topic.clone(), partition: one.id.partition, epoch: leader.epoch };
-        let logs =
-            Compared { client, address: &address, at: &at, topic_id: one.id.topic_id, local: &*one.local };
+        let logs = Compared {
+            client,
+            address: &address,
+            at: &at,
+            topic_id: one.id.topic_id,
+            local: &*one.local,
+            ahead: None,
+        };
         logs.first_gap(there).await
     }
 }

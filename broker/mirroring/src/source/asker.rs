@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_log::LogRange;
 use common::ids::*;
 use common::metadata::writer_epochs::WriterChain;
 use common::process::concurrent::join_all;
@@ -30,6 +31,7 @@ use super::lineage::{self, At};
 use super::log_start::source_starts;
 use super::metadata::by_leader;
 use super::position::{self, Asked, Recorded};
+use super::reader::{SourceBroker, read_ahead};
 use super::writer_epochs::{self, Chains};
 
 /// Questions in one round.
@@ -38,6 +40,8 @@ const ROUND_QUESTIONS: usize = 2_000;
 const ROUNDS: usize = 4;
 /// Logs compared at a time: each takes a few answers, one after the other.
 const COMPARED_AT_ONCE: usize = 16;
+/// The headers of so many partitions fit into one answer.
+const READ_TOGETHER: usize = 256;
 /// While no node of the source answers, a round keeps its turn so long for each of its questions. Else thousands of
 /// partitions take the processor with their retries, just when a failover needs it.
 const REST_FOR_A_QUESTION: Duration = Duration::from_micros(500);
@@ -270,16 +274,26 @@ async fn ask_leader(client: &SourceClient, address: String, pending: Vec<Pending
     if !positions.is_empty() {
         let places: Vec<At> = positions.iter().map(at).collect();
         let bounds = lineage::bounds(client, &address, &places).await;
-        let answer = async |(pending, bounds): (Pending, Result<SourceBounds, SourceFailure>)| {
-            let result = match bounds {
-                Ok(bounds) => position_of(client, &address, &pending, bounds).await,
-                Err(why) => Err(why),
+        let asked = Vec::from_iter(positions.into_iter().zip(places).zip(bounds));
+        for part in asked.chunks(READ_TOGETHER) {
+            // Most comparisons end after their first read.
+            let firsts = Vec::from_iter(part.iter().filter_map(|((pending, at), bounds)| {
+                let (logs, there) =
+                    (comparison(client, &address, at, &pending.question), *bounds.as_ref().ok()?);
+                let begin = comparison_begin(client, pending, logs.local.log_range(), there)?;
+                Some((client.reach_of_copy(&at.topic), logs.first_read(there, begin)?))
+            }));
+            let ahead = read_ahead(firsts, |_| SourceBroker { client, address: &address }).await;
+            let answer = async |index: usize| {
+                let ((pending, at), bounds) = &part[index];
+                let Question { id, token, .. } = pending.question;
+                let logs =
+                    Compared { ahead: ahead.get(&id), ..comparison(client, &address, at, &pending.question) };
+                let result = async { position_of(logs, pending, bounds.clone()?).await }.await;
+                answers(Answer::Event(id, MirrorEvent::SourceAnswered { token, result }));
             };
-            let token = pending.question.token;
-            answers(Answer::Event(pending.question.id, MirrorEvent::SourceAnswered { token, result }));
-        };
-        let asked = stream::iter(positions.into_iter().zip(bounds));
-        asked.map(answer).buffer_unordered(COMPARED_AT_ONCE).collect::<()>().await;
+            stream::iter(0..part.len()).map(answer).buffer_unordered(COMPARED_AT_ONCE).collect::<()>().await;
+        }
     }
     let checks = without_rings(client, &address, checks, answers).await;
     if checks.is_empty() {
@@ -329,13 +343,31 @@ async fn without_rings(
     checks
 }
 
-async fn position_of(
+/// Up to where both logs were equal once. `None`: they are not compared.
+fn comparison_begin(
     client: &SourceClient,
-    address: &str,
+    Pending { question, recorded, .. }: &Pending,
+    local: LogRange,
+    there: SourceBounds,
+) -> Option<Offset> {
+    let QuestionKind::Position { facts } = &question.kind else { return None };
+    let history = SourceHistory {
+        last_mirrored: recorded.map_or(LastMirrored::NotSupported, |recorded| recorded.last_mirrored),
+        lowest_cut_since: recorded.and_then(|recorded| recorded.cuts.lowest_since),
+        checked_own_cut: recorded.and_then(|recorded| recorded.checked_own_cut),
+    };
+    let source = client.identity().source_cluster_id.clone().unwrap_or_default();
+    let begin = facts.comparison_begin(&source, &history, local)?.min(local.log_end).min(there.log_end);
+    let is_read_only = matches!(history.last_mirrored, LastMirrored::NotWritable { .. });
+    (!is_read_only && local.log_end > Offset::ZERO && there.log_end > Offset::ZERO).then_some(begin)
+}
+
+async fn position_of(
+    logs: Compared<'_>,
     pending: &Pending,
     bounds: SourceBounds,
 ) -> Result<SourcePosition, SourceFailure> {
-    let question = &pending.question;
+    let (client, address, question) = (logs.client, logs.address, &pending.question);
     let QuestionKind::Position { facts } = &question.kind else {
         return Err(SourceFailure::CouldNotAsk("not a question of a position".to_owned()));
     };
@@ -346,20 +378,10 @@ async fn position_of(
         let mirrors_other = position::mirrors_other(client, address, &asked(client, question)).await?;
         last_mirrored = LastMirrored::NotWritable { mirrors_other };
     }
-    let history = SourceHistory {
-        last_mirrored,
-        lowest_cut_since: recorded.and_then(|recorded| recorded.cuts.lowest_since),
-        checked_own_cut: recorded.and_then(|recorded| recorded.checked_own_cut),
-    };
     let local = question.local.0.log_range();
-    let source = client.identity().source_cluster_id.clone().unwrap_or_default();
-    let begin = facts.comparison_begin(&source, &history, local).filter(|_| !is_read_only);
-    let shared_end = match begin.map(|begin| begin.min(local.log_end).min(bounds.log_end)) {
-        Some(begin) if local.log_end > Offset::ZERO && bounds.log_end > Offset::ZERO => {
-            let at = at(pending);
-            comparison(client, address, &at, question).shared_end(bounds, begin, facts.recopy).await?
-        }
-        _ => None,
+    let shared_end = match comparison_begin(client, pending, local, bounds) {
+        Some(begin) => logs.shared_end(bounds, begin, facts.recopy).await?,
+        None => None,
     };
     let newest_cut = recorded.and_then(|recorded| recorded.cuts.newest);
     let SourceBounds { log_start, log_end } = bounds;
@@ -377,7 +399,7 @@ fn comparison<'a>(
     at: &'a At,
     question: &'a Question,
 ) -> Compared<'a> {
-    Compared { client, address, at, topic_id: question.id.topic_id, local: &*question.local.0 }
+    Compared { client, address, at, topic_id: question.id.topic_id, local: &*question.local.0, ahead: None }
 }
 
 /// For partitions whose last batch the source did not have.

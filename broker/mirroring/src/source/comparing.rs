@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use broker_log::{Agreement, AgreementSearch, BatchMark, LogRange, MARKS_AT_ONCE, SearchStep, patiently};
+use bytes::Bytes;
 use common::ids::*;
 
 use super::client::SourceClient;
@@ -28,6 +29,8 @@ pub struct Compared<'a> {
     pub at: &'a At,
     pub topic_id: TopicId,
     pub local: &'a dyn LocalPartition,
+    /// The source's batches from an offset, if they were read together with those of other partitions.
+    pub ahead: Option<&'a (Offset, Bytes)>,
 }
 
 /// What the search found, and whether a cleaner works at the source.
@@ -129,19 +132,34 @@ impl Compared<'_> {
         epoch_ends(self.client, self.address, &asked).await.pop().unwrap_or(Ok(None))
     }
 
-    async fn search_once(
-        &self,
-        there: SourceBounds,
-        expected: Offset,
-        compacts: bool,
-    ) -> Result<Agreement, SourceFailure> {
+    /// What `search` will read first at the source.
+    pub fn first_read(&self, there: SourceBounds, expected: Offset) -> Option<Wanted> {
+        let search = self.new_search(there, expected, self.local.compacts());
+        let SearchStep::Read { from } = search.next_step() else { return None };
+        (from < there.log_end).then(|| self.headers(from))
+    }
+
+    fn headers(&self, from: Offset) -> Wanted {
+        Wanted { at: self.at.clone(), topic_id: self.topic_id, from, max_bytes: HEADERS_BYTES }
+    }
+
+    fn new_search(&self, there: SourceBounds, expected: Offset, compacts: bool) -> AgreementSearch {
         let there = LogRange {
             log_start: there.log_start,
             log_end: there.log_end,
             // How far its cleaner has come, a source does not tell.
             compacted_end: if compacts { there.log_end } else { Offset::ZERO },
         };
-        let mut search = AgreementSearch::beginning_at(self.local.log_range(), there, expected);
+        AgreementSearch::beginning_at(self.local.log_range(), there, expected)
+    }
+
+    async fn search_once(
+        &self,
+        there: SourceBounds,
+        expected: Offset,
+        compacts: bool,
+    ) -> Result<Agreement, SourceFailure> {
+        let mut search = self.new_search(there, expected, compacts);
         for _ in 0..MOST_LOOKS {
             let from = match search.next_step() {
                 SearchStep::Found(agreement) => return Ok(agreement),
@@ -157,12 +175,17 @@ impl Compared<'_> {
         if from >= end {
             return Ok(Vec::new());
         }
-        let wanted = Wanted { at: self.at.clone(), topic_id: self.topic_id, from, max_bytes: HEADERS_BYTES };
-        let mut reader = Reader::at(self.client, self.address, self.client.reach_of_copy(&self.at.topic));
-        let answer = reader.read(wanted).await?.unless_denied()?.records(from);
-        let answer =
-            answer.map_err(|why| SourceFailure::CouldNotAsk(format!("its log cannot be compared: {why}")))?;
-        let marks = BatchMark::of(&answer.records.unwrap_or_default());
+        let records = match self.ahead.filter(|(at, _)| *at == from) {
+            Some((_, records)) => records.clone(),
+            None => {
+                let reach = self.client.reach_of_copy(&self.at.topic);
+                let read = Reader::at(self.client, self.address, reach).read(self.headers(from)).await?;
+                let no_records =
+                    |why| SourceFailure::CouldNotAsk(format!("its log cannot be compared: {why}"));
+                read.unless_denied()?.records(from).map_err(no_records)?.records.unwrap_or_default()
+            }
+        };
+        let marks = BatchMark::of(&records);
         marks.map_err(|error| SourceFailure::CouldNotAsk(format!("its batches: {error}")))
     }
 }
@@ -181,7 +204,6 @@ fn unreadable(error: LocalReadError) -> SourceFailure {
 mod tests {
     use std::sync::Arc;
 
-    use bytes::Bytes;
     use protocol::messages::FetchResponse;
     use protocol::record_batch::BatchBuilder;
 
@@ -214,7 +236,14 @@ mod tests {
 
         fn compared(&self) -> Compared<'_> {
             let Logs { client, at, local, .. } = self;
-            Compared { client, address: "source:9092", at, topic_id: topic_id(), local: &**local }
+            Compared {
+                client,
+                address: "source:9092",
+                at,
+                topic_id: topic_id(),
+                local: &**local,
+                ahead: None,
+            }
         }
     }
 

@@ -80,7 +80,7 @@ pub async fn search(
     if there.log_end < local_end {
         return Err(broken(&format!("its log ends at {}, the log here at {local_end}", there.log_end)));
     }
-    let compared = Compared { client, address, at, topic_id: TopicId::ZERO, local };
+    let compared = Compared { client, address, at, topic_id: TopicId::ZERO, local, ahead: None };
     match compared.search(there, local_end).await?.agreement {
         found if found.end < local_end => {
             Err(broken(&format!("it has other batches from offset {} on", found.end)))

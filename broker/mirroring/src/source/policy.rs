@@ -1,7 +1,7 @@
 //! Reads a topic's cleanup policy and retention at the source, brokers' defaults included. Code that compares two logs
 //! needs them to tell whether compaction or retention explains a missing record.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use broker_log::Retention;
@@ -30,15 +30,14 @@ impl CleaningPolicy {
     }
 }
 
-/// The source's policy. If the source does not tell it (no permission to describe configs), returns the default,
-/// so that only this cluster's policy decides.
-pub async fn of_source(client: &SourceClient, topic: &Arc<str>) -> CleaningPolicy {
-    let request = Request::DescribeConfigs(configs::request(std::slice::from_ref(topic)));
+/// A topic is missing if the source does not tell its policy (no permission to describe configs). Then only this
+/// cluster's policy decides.
+pub async fn of_source(client: &SourceClient, topics: &[Arc<str>]) -> HashMap<String, CleaningPolicy> {
+    let request = Request::DescribeConfigs(configs::request(topics));
     let Ok((Response::DescribeConfigs(answer), _)) = client.call(request).await else {
-        return CleaningPolicy::default();
+        return HashMap::new();
     };
-    let mut results = answer.results.iter();
-    results.find(|result| result.resource_name.as_str() == &**topic).and_then(of_answer).unwrap_or_default()
+    answer.results.iter().filter_map(|it| Some((it.resource_name.to_string(), of_answer(it)?))).collect()
 }
 
 /// Those of `topics` of which the source tells that it does not compact them.

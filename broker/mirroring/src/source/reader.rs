@@ -6,11 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
+use common::ids::{Offset, TopicId, TopicIdPartition};
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Request, Response};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use super::client::naming::fetch_version;
 use super::client::{SourceClient, unexpected};
 use super::misses::after_misses;
 use super::reading::request;
@@ -192,6 +195,29 @@ impl<T: Transport> Reader<T> {
         let wait = if has_missed { self.wait.max(WAIT_AFTER_MISS) } else { self.wait };
         request(sized, self.answer_bytes, self.reach, wait)
     }
+}
+
+/// Reads different partitions of one leader together. Only records count, so the caller must `read` each partition that
+/// the result lacks. A topic with an id shares no request with those that are asked by name.
+pub async fn read_ahead<T: Transport>(
+    wanted: Vec<(Reach, Wanted)>,
+    transport: impl Fn(TopicId) -> T,
+) -> HashMap<TopicIdPartition, (Offset, Bytes)> {
+    let (mut requests, mut found) = (HashMap::<_, Vec<Wanted>>::new(), HashMap::new());
+    for (reach, one) in wanted {
+        requests.entry((reach, fetch_version(i16::MAX, one.topic_id))).or_default().push(one);
+    }
+    requests.retain(|_, wanted| wanted.len() > 1);
+    for ((reach, _), wanted) in requests {
+        let mut reader = Reader::over(transport(wanted[0].topic_id), reach);
+        let request = reader.request(&wanted, &(0..wanted.len()).collect(), 1, false);
+        let Ok(answer) = reader.transport.fetch(request).await else { continue };
+        for (one, read) in wanted.iter().zip(sort(answer, wanted.iter(), reach).0) {
+            let id = TopicIdPartition::new(one.topic_id, one.at.partition);
+            found.extend(read.records(one.from).ok().and_then(|it| Some((id, (one.from, it.records?)))));
+        }
+    }
+    found
 }
 
 /// One result for each of `asked`, and the bytes of all records in the answer.

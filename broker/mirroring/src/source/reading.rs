@@ -16,7 +16,7 @@ use super::replicated;
 use crate::state::SourceFailure;
 
 /// How far into the log a read may go.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reach {
     /// The answers name the aborted transactions.
     LastStable,

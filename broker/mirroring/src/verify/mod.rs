@@ -4,12 +4,14 @@
 //! correct logs can differ. In a compacted topic, a record that one side lacks is therefore *held* until something
 //! *explains* the lack, such as a newer record with its key. What nothing has explained at the end is *missing*.
 //!
-//! `run` reads both logs, and can stop early and report how far it has come. `compare` compares equal batches as bytes,
-//! and the others record by record, through `expand`. `compaction` holds and explains records under the `rules` of both
-//! cleaners. `head` judges the offsets that the source has below the copy's log start.
+//! `beginning` asks the source about many small logs at once. `run` reads both logs, and can stop early and report how
+//! far it has come. `compare` compares equal batches as bytes, and the others record by record, through `expand`.
+//! `compaction` holds and explains records under the `rules` of both cleaners. `head` judges the offsets that the source
+//! has below the copy's log start.
 //!
 //! The invariant: a record counts as equal only if it was read on both sides.
 
+pub mod beginning;
 pub mod compaction;
 pub mod compare;
 pub mod expand;

@@ -1,7 +1,6 @@
 //! Reads both sides of one partition, a few batches at a time.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_log::patiently;
@@ -14,19 +13,20 @@ use protocol::record_batch::{BatchError, batches};
 use protocol::{Request, Response};
 use thiserror::Error;
 
+use super::beginning::Beginning;
 use super::compaction::CompactionRules;
 use super::compare::{Comparison, Need, Progress, Side, Tally};
 use super::head::{Expected, Head};
-use crate::deps::{LocalPartition, SourceConnection};
+use crate::deps::SourceConnection;
 use crate::source::SourceClient;
 use crate::source::client::naming::fetch_version;
 use crate::source::comparing::{Compared, Gap};
 use crate::source::lineage::{self, At};
-use crate::source::reader::{Absence, Obstacle, Reach, Read, Reader, Transport, Wanted};
+use crate::source::reader::{Absence, Obstacle, Read, Reader, Transport, Wanted};
 use crate::state::SourceFailure;
 
 /// Read at once from each side; a batch that is larger comes alone. The source may be far away.
-const CHUNK_BYTES: usize = 4 * 1024 * 1024;
+pub(super) const CHUNK_BYTES: usize = 4 * 1024 * 1024;
 const LARGEST_ANSWER_BYTES: usize = 128 * 1024 * 1024;
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// For a transaction that is open at the source.
@@ -65,12 +65,8 @@ pub enum VerifyError {
 
 #[derive(Clone, Debug)]
 pub struct VerifyTarget {
-    pub id: TopicIdPartition,
-    pub topic: Arc<str>,
     /// Where either side may have compacted its log.
     pub compaction: Option<CompactionRules>,
-    /// Goes on where an earlier comparison ended.
-    pub from: Option<Offset>,
     /// A released copy is compared up to here: what comes after was written by clients. Or up to where an earlier
     /// comparison was to go.
     pub until: Option<Offset>,
@@ -86,19 +82,11 @@ pub struct VerifyTarget {
 /// data, and what is on all in-sync replicas here.
 pub async fn verify_partition(
     client: &SourceClient,
-    partition: Arc<dyn LocalPartition>,
+    beginning: Beginning,
     target: VerifyTarget,
 ) -> Result<Verified, VerifyError> {
-    let metadata = client.metadata(Some(std::slice::from_ref(&target.topic))).await.map_err(text)?;
-    let leader = metadata.leader_of(&target.topic, target.id).map_err(text)?;
-    let address = leader.address();
-    let at = At { topic: target.topic.clone(), partition: target.id.partition, epoch: leader.epoch };
-    // Read before the source's log start, because the copy follows that start at any moment.
-    let own_start = partition.status().log_start_offset;
-    let bounds = lineage::bounds(client, &address, std::slice::from_ref(&at)).await.into_iter().next();
-    let bounds = bounds.ok_or_else(|| VerifyError::Source("it told no offsets".to_owned()))?.map_err(text)?;
-    let here = partition.status();
-    let from = here.log_start_offset.max(bounds.log_start).max(target.from.unwrap_or(Offset::ZERO));
+    let Beginning { log, address, own_start, bounds, here, reach, first, mut records, .. } = beginning;
+    let (partition, Wanted { at, topic_id, from, .. }) = (log.local, first);
     let mut to = here.high_watermark.min(bounds.log_end);
     if let Some(until) = target.until {
         to = to.min(until);
@@ -127,21 +115,12 @@ pub async fn verify_partition(
     }
     let mut compaction = target.compaction;
     if let Some(rules) = compaction.as_mut().filter(|rules| rules.source_keeps_all) {
-        let logs =
-            Compared { client, address: &address, at: &at, topic_id: target.id.topic_id, local: &*partition };
+        let logs = Compared { client, address: &address, at: &at, topic_id, local: &*partition, ahead: None };
         rules.source_keeps_all =
             logs.first_gap(bounds.log_start..to).await.map_err(text)? != Gap::AtSourceToo;
     }
-    let client_id = format!("broker-mirror-verifier-{}", client.mirror);
-    let opened = client.open(&address, &client_id, LARGEST_ANSWER_BYTES).await.map_err(text)?;
-    let reach = match client.reach_of_copy(&target.topic) {
-        // A copy that was synchronous can still hold a transaction that is open at the source.
-        Reach::HighWatermark if partition.unended_transactions().is_empty() => Reach::LastStable,
-        further => further,
-    };
-    let topic_id = target.id.topic_id;
-    let mut source = Reader::over(OwnConnection { connection: opened.connection, topic_id }, reach)
-        .waiting_at_end(WAIT_AT_END);
+    let mut source =
+        Reader::over(OwnConnection::new(client, &address, topic_id), reach).waiting_at_end(WAIT_AT_END);
     if let Some(end) = target.ends_at {
         source = source.giving_up_after(end.saturating_duration_since(Instant::now()) + OVERTIME);
     }
@@ -172,6 +151,9 @@ pub async fn verify_partition(
         let theirs = async {
             if !wants_source || source_next >= ends.1 {
                 return Ok(Some(Bytes::new()));
+            }
+            if let Some(records) = records.take() {
+                return Ok(Some(records));
             }
             let wanted = Wanted { at: at.clone(), topic_id, from: source_next, max_bytes: CHUNK_BYTES };
             match source.read(wanted).await? {
@@ -271,18 +253,35 @@ fn feed(comparison: &mut Comparison, side: Side, bytes: &Bytes, next: Offset) ->
 }
 
 /// Large answers would delay the mirror's other questions.
-struct OwnConnection {
-    connection: Box<dyn SourceConnection>,
+pub(super) struct OwnConnection<'a> {
+    client: &'a SourceClient,
+    address: &'a str,
     topic_id: TopicId,
+    /// Most logs of a group need none.
+    opened: Option<Box<dyn SourceConnection>>,
 }
 
-impl Transport for OwnConnection {
+impl<'a> OwnConnection<'a> {
+    pub(super) fn new(client: &'a SourceClient, address: &'a str, topic_id: TopicId) -> Self {
+        OwnConnection { client, address, topic_id, opened: None }
+    }
+}
+
+impl Transport for OwnConnection<'_> {
     type Error = String;
 
     async fn fetch(&mut self, request: FetchRequest) -> Result<FetchResponse, String> {
-        let highest = self.connection.version_of(ApiKey::Fetch).ok_or("no common version of Fetch")?;
+        let connection = match &mut self.opened {
+            Some(connection) => connection,
+            none => {
+                let client_id = format!("broker-mirror-verifier-{}", self.client.mirror);
+                let opened = self.client.open(self.address, &client_id, LARGEST_ANSWER_BYTES).await;
+                none.insert(opened.map_err(|why| why.to_string())?.connection)
+            }
+        };
+        let highest = connection.version_of(ApiKey::Fetch).ok_or("no common version of Fetch")?;
         let version = fetch_version(highest, self.topic_id);
-        let answer = self.connection.call(Request::Fetch(request), version, READ_TIMEOUT).await;
+        let answer = connection.call(Request::Fetch(request), version, READ_TIMEOUT).await;
         match answer.map_err(|error| error.to_string())? {
             Response::Fetch(answer) => Ok(answer),
             _ => Err("unexpected answer to Fetch".to_owned()),

@@ -16,23 +16,24 @@ use futures::{StreamExt as _, stream};
 use protocol::ErrorCode;
 use protocol::mirror::verify_mirror::{VerifiedPartition, VerifiedTopic, VerifyRange};
 use protocol::mirror::{VerifyMirrorRequest, VerifyMirrorResponse};
-use tokio::sync::OnceCell;
 use tracing::warn;
 
 use crate::api::BrokerContext;
 use broker_log::{ReadError, Retention, patiently};
 use broker_mirroring::Mirroring;
-use broker_mirroring::deps::LocalPartition;
 use broker_mirroring::source::SourceClient;
-use broker_mirroring::source::policy::{self, CleaningPolicy};
+use broker_mirroring::source::policy::CleaningPolicy;
+use broker_mirroring::verify::beginning::{Beginnings, Log, begin, groups};
 use broker_mirroring::verify::head::Expected;
 use broker_mirroring::verify::rules::rules;
 use broker_mirroring::verify::run::{Verified, VerifyError, VerifyTarget, verify_partition};
 
 use super::text;
 
-/// Partitions compared at a time: enough to hide the way to the source, and no more than a few chunks of memory.
+/// Groups of partitions compared at a time: enough to hide the way to the source, and no more than a few chunks of memory.
 const AT_ONCE: usize = 4;
+/// A group gets this time even after the end of the request, because the source has answered for it already.
+const GROUP_TIME: Duration = Duration::from_millis(500);
 /// Within this time, a copy that has just begun learns the source's log start, and what its own retention keeps.
 const FIRST_ANSWER_MS: i64 = 10_000;
 /// Keeps a client that waits for refills from asking in a tight loop.
@@ -51,29 +52,19 @@ pub async fn handle(_: &Call, broker: &BrokerContext, request: VerifyMirrorReque
     let turn = client.verifying.lock().await;
     let time = u64::try_from(request.for_ms).ok().filter(|time| *time > 0).map(Duration::from_millis);
     let ends_at = time.map(|time| Instant::now() + time);
-    let asked: Vec<Asked<'_>> = request
-        .topics
-        .iter()
-        .map(|asked| {
-            let topic = image.topic(asked.name.0.as_str());
-            let of_mirror =
-                topic.filter(|topic| topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror));
-            Asked { topic: of_mirror, policy: OnceCell::new() }
-        })
-        .collect();
     let waits_for_refills = request.waits_for_refills && ends_at.is_some();
     let run = Run { mirroring, client: &client, image: &image, ends_at, waits_for_refills };
     let mut questions = Vec::new();
-    for (topic, asked) in request.topics.iter().zip(&asked) {
-        let ranges: HashMap<_, _> = topic.ranges.iter().map(|range| (range.partition_index, range)).collect();
-        questions.extend(topic.partitions.iter().map(|index| (asked, *index, ranges.get(index).copied())));
+    for asked in &request.topics {
+        let topic = image.topic(asked.name.0.as_str()).map(|topic| &**topic);
+        let topic = topic.filter(|topic| topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror));
+        let ranges: HashMap<_, _> = asked.ranges.iter().map(|range| (range.partition_index, range)).collect();
+        questions.extend(asked.partitions.iter().map(|index| (topic, *index, ranges.get(index).copied())));
     }
+    let groups = groups(questions.iter().map(|question| run.log(*question).map_or(0, |log| log.size_bytes)));
     // A comparison needs much memory, so it is made only when its turn has come.
-    let comparisons = stream::iter(0..questions.len()).map(|place| {
-        let (asked, index, range) = questions[place];
-        run.compare(asked, index, range)
-    });
-    let compared: Vec<VerifiedPartition> = comparisons.buffered(AT_ONCE).collect().await;
+    let comparisons = stream::iter(groups).map(|group| run.compare_group(&questions[group]));
+    let compared: Vec<VerifiedPartition> = comparisons.buffered(AT_ONCE).concat().await;
     drop(turn);
     if waits_for_refills && compared.iter().all(|partition| partition.unfinished && partition.until < 0) {
         tokio::time::sleep(REFILL_PAUSE).await;
@@ -90,12 +81,8 @@ fn refusal(code: ErrorCode, why: String) -> VerifyMirrorResponse {
     VerifyMirrorResponse { error_code: code.code(), error_message: Some(text(why)), ..Default::default() }
 }
 
-struct Asked<'a> {
-    /// `None`: not a topic of the mirror.
-    topic: Option<&'a Arc<TopicImage>>,
-    /// Of the source, asked once for all of a topic's partitions.
-    policy: OnceCell<CleaningPolicy>,
-}
+/// The topic is `None` if the mirror does not have it.
+type Question<'a> = (Option<&'a TopicImage>, i32, Option<&'a VerifyRange>);
 
 /// What the comparisons of one request share.
 struct Run<'a> {
@@ -120,8 +107,42 @@ impl Run<'_> {
         replica.is_some_and(|replica| replica.expects_older_records().unwrap_or(has_just_begun))
     }
 
-    async fn compare(&self, asked: &Asked<'_>, index: i32, range: Option<&VerifyRange>) -> VerifiedPartition {
-        let Some(topic) = asked.topic else {
+    /// `None`: it cannot be compared now. A log that has evicted records counts as large.
+    fn log(&self, (topic, index, range): Question<'_>) -> Option<Log> {
+        let (id, from) = (TopicIdPartition::new(topic?.id, index), range.map(|range| Offset(range.from)));
+        let local =
+            self.mirroring.replicas.partition(id).filter(|partition| partition.status().is_leader())?;
+        if self.waits_for_refills && range.is_none() && self.awaits_refill(id) {
+            return None;
+        }
+        let shared = local.shared_log();
+        let log = shared.read();
+        let size_bytes = if log.has_evicted() { usize::MAX } else { log.size_bytes() as usize };
+        Some(Log { id, topic: topic?.name.clone(), local, size_bytes, from })
+    }
+
+    async fn compare_group(&self, questions: &[Question<'_>]) -> Vec<VerifiedPartition> {
+        let (mut ends_at, mut begun, mut compared) = (self.ends_at, Beginnings::new(), Vec::new());
+        let logs = Vec::from_iter(questions.iter().filter_map(|question| self.log(*question)));
+        if !logs.is_empty() && ends_at.is_none_or(|end| Instant::now() < end) {
+            let client = self.client.clone();
+            let asking = async move { begin(&client, logs).await };
+            begun = spawn_on(&self.mirroring.runtime, "mirror-verify", asking).await.unwrap_or_default();
+            ends_at = ends_at.map(|end| end.max(Instant::now() + GROUP_TIME));
+        }
+        for question in questions {
+            compared.push(self.compare(*question, &mut begun, ends_at).await);
+        }
+        compared
+    }
+
+    async fn compare(
+        &self,
+        (topic, index, range): Question<'_>,
+        begun: &mut Beginnings,
+        ends_at: Option<Instant>,
+    ) -> VerifiedPartition {
+        let Some(topic) = topic else {
             let message = "not a topic of this mirror".to_owned();
             return refused(index, ErrorCode::UnknownTopicOrPartition, message);
         };
@@ -130,20 +151,23 @@ impl Run<'_> {
                 "the source has deleted this topic, so there is nothing to compare the copy with".to_owned();
             return refused(index, ErrorCode::UnknownTopicOrPartition, message);
         }
-        if self.ends_at.is_some_and(|end| Instant::now() >= end) {
+        if ends_at.is_some_and(|end| Instant::now() >= end) {
             return not_begun(index, range);
         }
         let id = TopicIdPartition::new(topic.id, index);
-        if self.waits_for_refills && range.is_none() && self.awaits_refill(id) {
-            return not_begun(index, range);
-        }
-        let source = *asked.policy.get_or_init(|| self.source_policy(topic)).await;
         let Some(known) = self.image.partition(id) else {
             return refused(index, ErrorCode::UnknownTopicOrPartition, "no such partition".to_owned());
         };
         let local = self.mirroring.replicas.partition(id).filter(|partition| partition.status().is_leader());
         let Some(local) = local else {
             return refused(index, ErrorCode::NotLeaderOrFollower, "another broker leads it".to_owned());
+        };
+        let (source, beginning) = match begun.remove(&id) {
+            Some(Ok(beginning)) => (beginning.policy, beginning),
+            Some(Err(why)) => {
+                return refused(index, ErrorCode::NetworkException, format!("the source: {why}"));
+            }
+            None => return not_begun(index, range),
         };
         let release = known.mirror.release.as_ref().filter(|_| topic.is_writable(index));
         let (config, was_compacted) = local.cleaning();
@@ -165,24 +189,19 @@ impl Run<'_> {
             None => Expected::of(retention.unwrap_or_default(), bytes, now_ms),
         };
         let target = VerifyTarget {
-            id,
-            topic: topic.name.clone(),
             compaction: rules(here, source, now_ms),
-            from: range.map(|range| Offset(range.from)),
             until: match range.filter(|range| range.until >= 0) {
                 Some(range) => Some(Offset(range.until)),
                 // A copy that recorded nothing shares nothing that could be told.
                 None => release.map(|release| release.offset.unwrap_or(Offset::ZERO)),
             },
-            ends_at: self.ends_at,
+            ends_at,
             start_point: known.mirror.start.map_or(Offset::ZERO, |start| start.offset),
             expected_by_source: expected(source.retention.or(here.retention)),
             expected_here: expected(here.retention),
         };
-        let client = self.client.clone();
-        let replica = local.clone();
-        let local: Arc<dyn LocalPartition> = local;
-        let comparison = async move { verify_partition(&client, local, target).await };
+        let (client, replica) = (self.client.clone(), local);
+        let comparison = async move { verify_partition(&client, beginning, target).await };
         match spawn_on(&self.mirroring.runtime, "mirror-verify", comparison).await {
             Ok(Ok(verified)) => {
                 let state = self.mirroring.manager.view().get(id).map(|entry| entry.report.state);
@@ -209,13 +228,6 @@ impl Run<'_> {
             }
             Err(_) => refused(index, ErrorCode::UnknownServerError, "the comparison was given up".to_owned()),
         }
-    }
-
-    async fn source_policy(&self, topic: &TopicImage) -> CleaningPolicy {
-        let (client, name) = (self.client.clone(), topic.name.clone());
-        let policy = async move { policy::of_source(&client, &name).await };
-        let asked = spawn_on(&self.mirroring.runtime, "mirror-source-policy", policy);
-        asked.await.unwrap_or_default()
     }
 }
 

@@ -150,6 +150,7 @@ impl Here {
             at: &place.at,
             topic_id: place.topic_id,
             local: &*self.partition,
+            ahead: None,
         };
         let bounds = SourceBounds { log_start: Offset(there.start), log_end: Offset(there.end) };
         let begin = Offset(self.released.min(local.log_end.0).min(there.end));
