@@ -17,6 +17,7 @@ use super::state::ReplicaEvent;
 const TICK: Duration = Duration::from_secs(1);
 /// A pass of the scrub over large disks takes days, so the samples of the bucket do not wait for it.
 const LONGEST_BETWEEN_SAMPLES: Duration = Duration::from_secs(3_600);
+const RETENTION_LOOK: Duration = Duration::from_millis(2);
 
 impl ReplicaManager {
     /// Starts the periodic work; ends with `shutdown`.
@@ -34,20 +35,29 @@ impl ReplicaManager {
         self.test_chains();
         let pause = config.scrub_interval.min(LONGEST_BETWEEN_SAMPLES);
         self.every("tier-samples", pause, true, ReplicaManager::ask_for_samples);
-        self.every("log-retention", config.retention_check_interval, true, |manager| {
-            let is_backup = manager.tiering().backup.is_some();
-            if is_backup {
-                manager.partitions().iter().for_each(|partition| partition.apply_bound_retention());
+        self.every("log-retention", config.retention_check_interval, true, ReplicaManager::run_retention);
+    }
+
+    fn run_retention(&self) {
+        let is_backup = self.tiering().backup.is_some();
+        if is_backup {
+            self.partitions().iter().for_each(|partition| partition.apply_bound_retention());
+        }
+        let runs_retention =
+            |id| !is_backup && self.partition(id).is_some_and(|partition| partition.runs_retention());
+        self.log_manager.maintain_where(self.context.clock.now_ms(), self.violations(), runs_retention);
+        self.notice_log_starts();
+    }
+
+    /// Ends when the leaders of tiered logs have committed their new log starts.
+    pub async fn apply_retention_now(self: Arc<Self>) {
+        let partitions = self.partitions();
+        let _ = spawn_blocking(move || self.run_retention()).await;
+        for partition in partitions {
+            while partition.lock().awaits_retention() {
+                tokio::time::sleep(RETENTION_LOOK).await;
             }
-            let runs_retention =
-                |id| !is_backup && manager.partition(id).is_some_and(|partition| partition.runs_retention());
-            manager.log_manager.maintain_where(
-                manager.context.clock.now_ms(),
-                manager.violations(),
-                runs_retention,
-            );
-            manager.notice_log_starts();
-        });
+        }
     }
 
     /// Copies replicas that move between log directories; nothing else is to wait for it.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::{ClusterSpec, binary};
+use kagami_tests::eventually::eventually;
 use kagami_tests::fuse::Fuse;
 use kagami_tests::process;
 use kagami_tests::s3::{Call, Fault, Habits, KEY_ID, Rule, S3, SECRET};
@@ -14,7 +15,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use super::TOPIC;
-use crate::support::{Side, batch, values};
+use crate::support::{LIMIT, Side, batch, values};
 
 const BUCKET: &str = "s3://tier/kagami";
 /// The user of the service.
@@ -90,6 +91,34 @@ async fn a_backup_has_all_topics_but_those_of_the_brokers() -> Result<()> {
     ensure!(!listed.contains("canary"), "{listed}");
     let named = format!("{} --topic .* --topic __amazon_msk_canary", once(&kafka, "store"));
     machine.ends(&named, 0, "6 offsets in 2 topics").await.map(drop)
+}
+
+#[tokio::test]
+async fn a_single_run_waits_for_no_regular_sync_of_the_offsets() -> Result<()> {
+    let (kafka, machine) = (kafka_with(&[TOPIC]).await?, Machine::new()?);
+    fs::create_dir(machine.path("store"))?;
+    let keys = format!("bootstrap.servers={}\nmirror.groups.sync.interval.ms=3600000\n", kafka.bootstrap());
+    fs::write(machine.path("kafka.properties"), keys)?;
+    let line = "backup run --from kafka.properties --to store --directory data --once";
+    for _ in 0..2 {
+        machine.ends(line, 0, "3 offsets in 1 topic").await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_single_run_applies_the_retention_however_short_it_is() -> Result<()> {
+    let (mut kafka, machine) = (kafka_with(&[]).await?, Machine::new()?);
+    fs::create_dir(machine.path("store"))?;
+    kafka.client.create_topic(TOPIC, 1, 1, &[("retention.ms", "1000")]).await?;
+    kafka.write(TOPIC, 0, batch(&values(TOPIC, 3))).await?;
+    let line = once(&kafka, "store") + " --keep 1s --override log.retention.check.interval.ms=3600000";
+    machine.ends(&line, 0, "3 offsets in 1 topic").await?;
+    kafka.delete_records(TOPIC, 0, 3).await?;
+    eventually("the backup drops the expired records", LIMIT, || async {
+        Ok(machine.ends(&line, 0, "").await?.contains("has 0 offsets").then_some(()))
+    })
+    .await
 }
 
 #[tokio::test]

@@ -296,6 +296,7 @@ impl Worker {
                     for (slot, from, records) in delivery.parts {
                         fault::point("mirror.append", slot.id).await;
                         slot.append(from, &records);
+                        client.progress.notify_waiters();
                         // Other tasks of this runtime get their turn between partitions.
                         tokio::task::yield_now().await;
                     }
@@ -408,6 +409,7 @@ impl Worker {
         }
         if !withheld {
             self.contact.answered(self.clock.steady_ms());
+            self.client.progress.notify_waiters();
         }
         let bytes = taken.bytes();
         if let Some(rate) = &self.rate {

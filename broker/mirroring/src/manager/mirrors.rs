@@ -327,7 +327,7 @@ impl Mirrors {
                 self.survey_access(name, image, sync);
             }
             if let Some(sync) = mirror.sync.as_mut().filter(|sync| sync.offsets_job.is_none()) {
-                let started = self.start_offsets(name, image, sync);
+                let started = self.start_offsets(name, image, sync, mirror.client.progress.clone());
                 sync.offsets_report.lock().obstacle = started.as_ref().err().map(|why| (*why).to_owned());
                 sync.offsets_job = started.ok();
             }
@@ -512,6 +512,7 @@ impl Mirrors {
         name: &Arc<str>,
         image: &MetadataImage,
         sync: &SyncHandle,
+        progress: Arc<tokio::sync::Notify>,
     ) -> Result<DropGuard, &'static str> {
         let client = self.own_client(name, image);
         let settings = client.settings();
@@ -534,6 +535,7 @@ impl Mirrors {
             peers: self.deps.peers.clone(),
             clock: self.deps.clock.clone(),
             report: sync.offsets_report.clone(),
+            progress,
             differences: sync.differences.clone(),
         };
         spawn_on(&self.runtime, "mirror-group-offsets", runner.run(job));

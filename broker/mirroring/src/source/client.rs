@@ -103,6 +103,10 @@ pub struct SourceClient {
     pub verifying: tokio::sync::Mutex<()>,
     /// Stops the probes until a failed operation has recorded this for all brokers (ADR 78).
     pub accepted_probes: Mutex<Vec<AcceptedProbe>>,
+    /// Rings after each answer to a fetcher, each append, and each round of group offsets.
+    pub progress: Arc<tokio::sync::Notify>,
+    /// Until then the source may hold a fetch only briefly, because a restore point waits for the next answer.
+    pub hurried_until: Mutex<Instant>,
 }
 
 /// No node of the source has answered a question since then.
@@ -149,6 +153,8 @@ impl SourceClient {
             trouble: Mutex::new(None),
             verifying: tokio::sync::Mutex::default(),
             accepted_probes: Mutex::default(),
+            progress: Arc::default(),
+            hurried_until: Mutex::new(Instant::now()),
         }
     }
 

@@ -71,7 +71,7 @@ struct Evictor {
 impl ReplicaManager {
     pub(crate) fn evict_segments(self: &Arc<Self>) {
         let (manager, token) = (Arc::downgrade(self), self.tasks.shutdown_token());
-        let mut snapshots = self.tiering().synced.watch();
+        let (mut snapshots, mut owner) = (self.tiering().synced.watch(), self.tiering().ownership.watch());
         let rounds = async move {
             let (mut evictor, turns) = (Evictor::default(), Arc::new(Semaphore::new(CONFIRMATIONS_AT_ONCE)));
             while snapshots.wait_for(|image| !image.tiers.partitions.is_empty()).await.is_ok() {
@@ -90,7 +90,11 @@ impl ReplicaManager {
                     error!(%error, "evicting segments failed");
                     Evictor::default()
                 });
-                let _ = timeout(LOOK_AGAIN, snapshots.changed()).await;
+                // A round before the check of the owner evicts nothing, and a short run of a backup gets no later one.
+                tokio::select! {
+                    _ = timeout(LOOK_AGAIN, snapshots.changed()) => {}
+                    Ok(()) = owner.changed() => {}
+                }
             }
         };
         self.tasks.spawn("tier-eviction", async move {

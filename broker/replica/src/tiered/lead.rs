@@ -30,6 +30,7 @@ pub(super) struct Leading {
     /// Until the metadata has it.
     pub wanted_start: Option<Offset>,
     pub is_retention_due: bool,
+    pub applies_retention: bool,
     pub has_proposed_run: bool,
     /// As the uploader last saw them.
     pub facts: Option<UploadFacts>,
@@ -121,6 +122,7 @@ impl ReplicaManager {
                 _ends: end.clone().drop_guard(),
                 wanted_start: None,
                 is_retention_due: false,
+                applies_retention: false,
                 has_proposed_run: false,
                 facts: None,
                 remote_bytes: None,

@@ -107,9 +107,11 @@ impl Lead {
             surveyed.epochs_from = Some(tier.log_start);
         }
         if is_retention_due {
-            self.update(|leading| leading.is_retention_due = false);
+            self.update(|leading| (leading.is_retention_due, leading.applies_retention) = (false, true));
             // A size that is too low only makes the retention keep more.
-            self.apply_retention(objects, &tier, log, inventory.listed_bytes()).await?;
+            let applied = self.apply_retention(objects, &tier, log, inventory.listed_bytes()).await;
+            self.update(|leading| leading.applies_retention = false);
+            applied?;
         }
         Ok(inventory.next_turn())
     }

@@ -1,17 +1,26 @@
 //! The calls of `kagami backup run` to the broker that it embeds (ADR 176). That process orders restore points, tells
 //! what they should say, and decides what the store keeps.
 
+use std::time::Duration;
+
 use common::ids::TopicIdPartition;
 use common::metadata::tier::{RemoteRange, TierProposal};
 use kagami_mirror::reason::Reason;
 use kagami_mirror::reason::bearing::Mark;
+use kagami_mirror::reason::evidence::ms;
+use tokio::time::{Instant, timeout};
 
 use super::keeper::note_sweep;
-use super::{objects, propose};
+use super::{METADATA_PATIENCE, objects, propose};
 use crate::api::BrokerContext;
+use broker_tier::moment::saved_partitions;
 use broker_tier::points::account::Account;
 use broker_tier::points::keeping::Keeping;
 use broker_tier::points::sweeping::{Deleted, MOST_REQUESTS, Sweeper};
+
+/// Time for a sync of the offsets, and for the point that follows.
+const HURRY: Duration = Duration::from_secs(2);
+const RETENTION_PATIENCE: Duration = Duration::from_secs(1);
 
 /// What the next restore points take from the process.
 #[derive(Clone, Default)]
@@ -41,6 +50,52 @@ impl Backup<'_> {
     /// The time by which the retention counts.
     pub fn believe(self, now_ms: i64) {
         self.0.replicas.tiering().backup.iter().for_each(|rules| rules.believe(now_ms));
+    }
+
+    /// Once the copies are current: begins a sync of the offsets, and keeps the idle fetchers asking for the point.
+    /// Returns a time before that sync.
+    pub fn hurry(self, mirror: &str) -> Instant {
+        let (manager, now) = (&self.0.mirroring.manager, Instant::now());
+        if let Some(client) = manager.source(mirror, &self.0.metadata.image()) {
+            *client.hurried_until.lock() = now + HURRY;
+        }
+        manager.mirrors().hurry_group_offsets(mirror);
+        now
+    }
+
+    /// Ends when the copies have all that Kafka had at `since`, and a full sync of the offsets has begun after
+    /// `current_since`, if that is known. Returns whether it had to wait. The caller's next look decides what is complete.
+    pub async fn catch_up(self, mirror: &str, since: Instant, current_since: Option<Instant>) -> bool {
+        let (manager, image) = (&self.0.mirroring.manager, self.0.metadata.image());
+        let Some(client) = manager.source(mirror, &image) else { return false };
+        let is_after = |ago_ms: i64, at: Instant| (0..=ms(at.elapsed())).contains(&ago_ms);
+        let is_current = |id: &mut TopicIdPartition| {
+            let ago_ms = manager.view().get(*id).and_then(|it| it.seen(manager.now()).complete_ms_ago);
+            ago_ms.is_some_and(|ago_ms| is_after(ago_ms, since))
+                || image
+                    .topic_by_id(id.topic_id)
+                    .is_none_or(|it| !it.is_copy_in(mirror) || it.is_orphan_in(mirror))
+        };
+        let (mut behind, mut has_waited) = (Vec::from_iter(saved_partitions(&image)), false);
+        loop {
+            let progress = client.progress.notified();
+            while behind.pop_if(is_current).is_some() {}
+            let sync = || manager.mirrors().group_offsets(mirror).map_or(-1, |it| it.full_round_began_ms_ago);
+            if behind.is_empty() && current_since.is_none_or(|at| is_after(sync(), at)) {
+                return has_waited;
+            }
+            progress.await;
+            has_waited = true;
+        }
+    }
+
+    /// A short run ends before the first regular pass of the retention. A slow store does not hold up its point.
+    pub async fn apply_retention(self) {
+        let (replicas, mirroring) = (&self.0.replicas, &self.0.mirroring);
+        // The logs must first have the configs of a longer `--keep`.
+        if mirroring.applied.wait_for(mirroring.cache.image().offset, METADATA_PATIENCE).await {
+            let _ = timeout(RETENTION_PATIENCE, replicas.clone().apply_retention_now()).await;
+        }
     }
 
     /// Only a point that begins after this call answers it.

@@ -84,12 +84,9 @@ fn settings(job: &Job, partitions: usize) -> Result<Vec<(String, String)>, Failu
     ];
     if arguments.once {
         // A short run must still notice deleted topics, apply the retention and compact.
-        let periods = [
-            "mirror.metadata.refresh.interval.ms",
-            "log.retention.check.interval.ms",
-            "log.cleaner.backoff.ms",
-        ];
+        let periods = ["mirror.metadata.refresh.interval.ms", "log.retention.check.interval.ms"];
         settings.extend(periods.map(|key| (key, "1000".to_owned())));
+        settings.push(("log.cleaner.backoff.ms", "50".to_owned()));
     }
     // A new copy with its own retention gets this, or Kafka's value if that is longer.
     settings.extend(job.choice.keep_ms.map(|keep_ms| ("log.retention.ms", keep_ms.to_string())));

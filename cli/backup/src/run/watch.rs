@@ -18,6 +18,7 @@ use cli_support::terminal::Progress;
 use common::ids::{MetadataOffset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::names::is_valid_topic_name;
+use common::pauses::Pauses;
 use common::words::{clock, count, duration, some_of, total};
 use kagami_mirror::reason::bearing::{Bearing, Lack, Mark, Place};
 use kagami_mirror::reason::evidence::ms;
@@ -39,6 +40,7 @@ use super::{Job, MIRROR, mend_owner, mirror, refused, renewal, repair, retention
 use crate::points::acceptances::{Acceptances, matching};
 use crate::points::reading::Judged;
 
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const SETTLING_POINTS: usize = 3;
 const SETTLING_PAUSE: Duration = Duration::from_secs(2);
 
@@ -284,7 +286,8 @@ impl<'a> Watch<'a> {
     async fn catch_up(&mut self, look_pause: Duration) -> Result<(), Failure> {
         let (mut progress, mut standstill) = (Progress::begin(), Standstill::new(self.now()));
         let [mut looks, mut lines] = [look_pause, Duration::from_secs(2)].map(|it| Timer(self.now() + it));
-        let mut line = "Waiting for Kafka.".to_owned();
+        let (mut line, mut pauses) =
+            ("Waiting for Kafka.".to_owned(), Pauses::between(FIRST_PAUSE, look_pause));
         loop {
             let mut failure = None;
             match Box::pin(self.try_point()).await {
@@ -323,7 +326,12 @@ impl<'a> Watch<'a> {
                     duration(patience)
                 )));
             }
-            sleep((self.job.began.elapsed() / 20).clamp(SHORT_PAUSE, look_pause)).await;
+            let pause = (self.job.began.elapsed() / 20).clamp(SHORT_PAUSE, look_pause);
+            let caught_up = self.nodes.backup().catch_up(MIRROR, self.job.began, self.current_since);
+            // The broker tells of records and offsets. The other jobs, such as the sync of the ACLs, ring no bell.
+            if timeout(pause, caught_up).await == Ok(false) {
+                sleep(pauses.after_failure().min(pause)).await;
+            }
         }
     }
 
@@ -357,9 +365,13 @@ impl<'a> Watch<'a> {
         if let Some(why) = look.head.group_offsets.as_ref().and_then(uncopied_offsets) {
             return Err(refused(why));
         }
-        let current_ms = ms(self.current_since.get_or_insert_with(Instant::now).elapsed());
+        let current_since = self.current_since.get_or_insert_with(|| self.nodes.backup().hurry(MIRROR));
+        let current_ms = ms(current_since.elapsed());
         if let Some(wait) = readiness::of_metadata(&look, &image, current_ms) {
             return Ok(Some(wait));
+        }
+        if self.job.arguments.once {
+            self.nodes.backup().apply_retention().await;
         }
         let is_ordered = self.order_point_unless_resting().await?;
         let Some((id, summary)) = &self.newest else {

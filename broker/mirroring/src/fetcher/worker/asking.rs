@@ -54,7 +54,7 @@ impl Worker {
         spacing: Option<Duration>,
     ) -> FetchRequest {
         let mut max_wait_ms = i32::try_from(wait.as_micros().div_ceil(1_000)).unwrap_or(i32::MAX);
-        if self.last_added.elapsed() < SETTLING {
+        if self.last_added.elapsed() < SETTLING || Instant::now() < *self.client.hurried_until.lock() {
             max_wait_ms = max_wait_ms.min(SETTLING_WAIT_MS);
         }
         let limits = Limits {

@@ -101,6 +101,8 @@ pub struct OffsetSync {
     pub clock: Arc<dyn Clock>,
     pub report: Arc<Mutex<Report>>,
     pub differences: Arc<Mutex<Differences>>,
+    /// Rings after each round.
+    pub progress: Arc<tokio::sync::Notify>,
 }
 
 #[derive(Default)]
@@ -150,6 +152,7 @@ impl SyncJob for OffsetSync {
             Err(why) => report.obstacle = Some(why),
         }
         report.note_topics(tried, is_cut_short);
+        self.progress.notify_waiters();
         let mirror = &self.client.mirror;
         match (&report.obstacle, memory.pace.is_failing()) {
             (Some(why), false) => warn!(%mirror, %why, "not all group offsets are copied"),
@@ -201,7 +204,10 @@ impl OffsetSync {
         if is_hurried || self.switchovers(&began_with).next().is_some() {
             memory.ledger.read_all_from(began_ms);
             memory.log_starts.hurry();
+            memory.next_search_ms.take_if(|_| is_judged_as_backup(&began_with, &self.client.mirror));
         }
+        // The round that a backup asks for may be its last, so it leaves nothing out.
+        let is_hurried = is_hurried && !is_judged_as_backup(&began_with, &self.client.mirror);
         let before = std::mem::replace(&mut memory.topics, topics.clone());
         if !Arc::ptr_eq(&before, &topics) && before != topics {
             memory.ledger.topics_changed(began_ms);

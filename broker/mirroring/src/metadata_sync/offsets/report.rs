@@ -115,7 +115,7 @@ pub struct Report {
     pub is_waiting: bool,
     /// Counts only while `is_waiting`.
     pub open_transaction: Option<AwaitedTransaction>,
-    /// How often a switchover or a synchronous mirror has asked for a round.
+    /// How often a switchover, a synchronous mirror or a backup has asked for a round.
     pub hurried: usize,
     /// The topics of the newest round that has ended.
     pub tried: Checked,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use common::ids::{BrokerId, LeaderEpoch, MetadataOffset, Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::tier::Mark;
+use common::pauses::Pauses;
 use common::process::clock::{Clock, SystemClock};
 use common::process::concurrent::join_all;
 use common::process::fault;
@@ -21,6 +22,7 @@ use broker_tier::moment::{
 };
 
 const HASTY_MS: i64 = 1_000;
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const NOTE_PATIENCE: Duration = Duration::from_secs(2);
 /// The leader reads headers of each partition.
 const SAVE_PATIENCE: Duration = Duration::from_secs(20);
@@ -65,6 +67,7 @@ impl<'a> Moments<'a> {
         let ids = saved_partitions(&self.broker.metadata.image());
         let mut partitions: HashMap<_, _> = ids.into_iter().map(|id| (id, Observed::default())).collect();
         let (began_ms, patience_ms) = (self.clock.steady_ms(), Patience::of(self.interval_ms).moment_ms);
+        let mut pauses = self.pauses();
         let Round { notes, answered_ms: moment_ms, mut metadata_offset } = loop {
             let (round, mut is_good) = (self.note_ends().await, true);
             for (id, observed) in &mut partitions {
@@ -77,7 +80,7 @@ impl<'a> Moments<'a> {
             if is_good || self.clock.steady_ms() - began_ms >= if is_hasty { HASTY_MS } else { patience_ms } {
                 break round;
             }
-            sleep(self.pause()).await;
+            pauses.wait().await;
         };
         fault::point("tier.point.noted", self.broker.replicas.broker_id()).await;
 
@@ -131,6 +134,11 @@ impl<'a> Moments<'a> {
         Duration::from_millis((self.interval_ms / 20).clamp(10, 250) as u64)
     }
 
+    /// Small uploads and confirmations take only milliseconds.
+    fn pauses(&self) -> Pauses {
+        Pauses::between(FIRST_PAUSE, self.pause())
+    }
+
     /// It asks each broker, because this one may not have heard of a new leader yet.
     async fn note_ends(&self) -> Round {
         let (image, sent_ms) = (self.broker.metadata.image(), self.clock.steady_ms());
@@ -174,6 +182,7 @@ impl<'a> Moments<'a> {
     ) -> (HashMap<TopicIdPartition, Saved>, i64) {
         let (patience, began_ms) = (Patience::of(self.interval_ms), self.clock.steady_ms());
         let (mut done, mut ends, mut moved_ms, mut known) = (HashMap::new(), HashMap::new(), began_ms, 0);
+        let mut pauses = self.pauses();
         loop {
             let until_ms = (moved_ms + patience.standstill_ms).min(began_ms + patience.uploads_ms);
             let is_last = self.clock.steady_ms() >= until_ms || !waiting.iter().any(|noted| noted.uploads);
@@ -195,7 +204,7 @@ impl<'a> Moments<'a> {
             if is_last || waiting.is_empty() {
                 return (done, known);
             }
-            sleep(self.pause()).await;
+            pauses.wait().await;
         }
     }
 
