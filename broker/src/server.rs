@@ -221,6 +221,12 @@ impl BrokerServer {
         let runtimes = mirroring::Runtimes::start().map_err(StartError::Threads)?;
         let dynamic_config = Arc::new(DynamicBrokerConfig::new(config.clone()));
         let objects = store.map(|store| objects(store, dynamic_config.clone()));
+        if let Some(objects) =
+            objects.as_ref().filter(|it| backup.is_none() && !it.store().config().is_read_only)
+        {
+            let applied = applied.clone();
+            objects.expect_no_packs_of(move |owner| applied.image().tiers.owner.as_ref() == Some(owner));
+        }
         let tiering = Tiering::new(objects, applied.clone(), config.tiering.object_bytes as u64);
         let tiering = Arc::new(Tiering { compression: config.tiering.compression, backup, ..tiering });
         tiering.start(&config, channel.clone(), &control);

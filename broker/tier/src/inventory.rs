@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use common::ids::Offset;
-use common::metadata::tier::{PartitionTier, Run};
+use common::metadata::tier::{PartitionTier, RemoteRange, Run};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -34,6 +34,8 @@ pub struct Inventory {
     /// The sizes of the listed ranges. A bucket repair can split the range of a run.
     sizes: HashMap<Run, Vec<(Range<Offset>, u64)>>,
     turn: Option<Instant>,
+    /// The newest range at the last update, with the sum of its run's index.
+    newest: Option<(RemoteRange, (u64, u64))>,
 }
 
 impl Inventory {
@@ -59,8 +61,8 @@ impl Inventory {
                 continue;
             }
             let known = self.sizes.get(run).and_then(|all| all.iter().find(|(known, _)| *known == offsets));
-            let bytes = match known {
-                Some((_, bytes)) => *bytes,
+            let bytes = match known.map(|(_, bytes)| *bytes).or_else(|| self.grown(objects, range)) {
+                Some(bytes) => bytes,
                 None => objects.size_bytes(run, offsets.clone()).await?,
             };
             sizes.entry(run.clone()).or_insert_with(|| Vec::with_capacity(1)).push((offsets, bytes));
@@ -68,7 +70,19 @@ impl Inventory {
         let unused = self.turn.filter(|_| due.is_none());
         self.turn = (!is_complete).then(|| unused.unwrap_or_else(|| objects.older_runs.next_turn(now)));
         self.sizes = sizes;
+        self.newest =
+            tier.ranges.last().and_then(|it| Some((it.clone(), objects.indexed_bytes(&it.run, it.end)?)));
         Ok(gaps)
+    }
+
+    /// The cache cannot keep the pieces of thousands of logs, and a commit must not cost a listing.
+    fn grown(&self, objects: &Objects, range: &RemoteRange) -> Option<u64> {
+        let (before, (index, sum)) =
+            self.newest.as_ref().filter(|(it, _)| it.run == range.run && it.from == range.from)?;
+        let (_, bytes) =
+            self.sizes.get(&range.run)?.iter().find(|(known, _)| *known == (before.from..before.end))?;
+        let (_, now) = objects.indexed_bytes(&range.run, range.end).filter(|(same, _)| same == index)?;
+        bytes.checked_add(now.checked_sub(*sum)?)
     }
 
     /// When `update` lists the next older run. `None`: all are listed.

@@ -11,7 +11,7 @@
 //! serves evicted offsets. `proposer` asks the controller to commit a change, and `ownership` checks that the bucket is
 //! this cluster's. `sampler`, `examination` and `rollback` look for lost objects. `points` has the restore points and
 //! the sweep, `moment` decides where a point ends each log, and `chains` backs up compacted logs. The tasks of each
-//! partition are in `replica::tiered`.
+//! partition are in `replica::tiered`. In a backup, small objects first share `packs`.
 //!
 //! The invariant: the metadata log alone says which objects form a log, and an object never changes. So a late upload
 //! of a deposed leader is only waste, which the sweep deletes.
@@ -35,6 +35,7 @@ pub mod moment;
 pub mod objects;
 pub mod owner_object;
 pub mod ownership;
+pub mod packs;
 pub mod past_retention;
 pub mod paths;
 pub mod points;

@@ -95,6 +95,10 @@ impl RunIndex {
         self.stretches.get(self.stretches.partition_point(|stretch| stretch.offsets.end <= offset))
     }
 
+    pub fn size_bytes(&self) -> u64 {
+        self.stretches.iter().map(|stretch| stretch.size_bytes).fold(0, u64::saturating_add)
+    }
+
     pub fn leap_at(&self, offset: Offset) -> Option<&Stretch> {
         self.leaps.iter().rfind(|stretch| stretch.offsets.contains(&offset))
     }

@@ -5,13 +5,15 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use common::ids::Offset;
-use common::metadata::tier::Run;
+use common::metadata::MetadataImage;
+use common::metadata::tier::{Owner, Run};
 use common::process::clock::{Clock, SystemClock};
 use futures::FutureExt;
+
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::Semaphore;
@@ -22,11 +24,18 @@ use super::inventory::Pace;
 use super::listings::{Listed, Listings, RunIndex, Stretch};
 use super::lru::Lru;
 use super::memory::{Budget, Reservation, Shares};
+use super::packs::format::{Member, is_small};
+use super::packs::look::Look;
+use super::packs::merging::{MOST_MERGED_BYTES, Whole};
+use super::packs::{Location, Packs};
 use super::paths::{ObjectName, key_before, object_key, run_folder};
 use super::serving::{Piece, RemoteObject};
 use super::store::{Entry, Store, StoreError};
 use super::throttle::Throttle;
 
+const GONE: &str = "the bucket no longer has it";
+/// Each further try needs another sweep to have moved the object.
+const MOST_MOVES: usize = 3;
 /// The first read of a trailer. It has room for about 1,400 producers.
 const TAIL_BYTES: u64 = 128 << 10;
 /// An operator may put a lost object back.
@@ -69,7 +78,7 @@ impl ObjectError {
 
     fn of_store(key: &str, name: &ObjectName, error: StoreError) -> ObjectError {
         let reason = match error {
-            StoreError::Missing(_) => "the bucket no longer has it",
+            StoreError::Missing(_) => GONE,
             StoreError::TooShort(_) => "it has become shorter",
             other => return ObjectError::NotNow(other),
         };
@@ -98,6 +107,8 @@ type TrailerKey = (Run, RemoteObject);
 
 pub struct Objects {
     store: Store,
+    pub(super) packs: Arc<Packs>,
+    look: Mutex<Weak<Look>>,
     upload_memory: Budget,
     read_memory: Budget,
     rates: Box<dyn Fn() -> Rates + Send + Sync>,
@@ -120,6 +131,8 @@ impl Objects {
     pub fn new(store: Store, rates: impl Fn() -> Rates + Send + Sync + 'static) -> Objects {
         let shares = Shares::of(store.config().memory_bytes);
         Objects {
+            packs: Packs::new(store.clone()),
+            look: Mutex::default(),
             store,
             upload_memory: Budget::new(shares.upload_bytes),
             read_memory: Budget::new(shares.read_bytes),
@@ -139,6 +152,18 @@ impl Objects {
 
     pub fn store(&self) -> &Store {
         &self.store
+    }
+
+    /// Spares the listings of packs for the owners that pass this test.
+    pub fn expect_no_packs_of(&self, is_daemon: impl Fn(&Owner) -> bool + Send + Sync + 'static) {
+        let _ = self.packs.absent.set(Box::new(is_daemon));
+    }
+
+    /// While the result lives, the listings of this point's runs come from one look, and not from the store.
+    pub async fn look_at(&self, point: &MetadataImage) -> Result<Arc<Look>, StoreError> {
+        let look = Arc::new(Box::pin(Look::at(&self.packs, point)).await?);
+        *self.look.lock() = Arc::downgrade(&look);
+        Ok(look)
     }
 
     /// An uploader reserves before it reads batches, and keeps the reservation while it has them.
@@ -165,6 +190,16 @@ impl Objects {
         self.store.put(&object_key(run, &built.object.name), built.parts.clone()).await
     }
 
+    /// As `upload`, but a small object waits a moment for others, and shares a pack with them.
+    pub async fn upload_shared(&self, run: &Run, built: &BuiltObject, now_ms: i64) -> Result<(), StoreError> {
+        if !is_small(&built.object.name) || !self.packs.has_room(&run.owner) {
+            return self.upload(run, built).await;
+        }
+        self.copy_throttle.pass(built.object.size_bytes, || (self.rates)().copy).await;
+        let member = Member { run: run.clone(), object: built.object, since_ms: now_ms, position: 0 };
+        self.packs.upload(member, built.parts.concat().into()).await
+    }
+
     /// The controller has accepted the commit of this object.
     pub fn note_committed(&self, run: &Run, object: RemoteObject) {
         self.listings.lock().add_committed(run, object);
@@ -175,21 +210,53 @@ impl Objects {
         if let Some(trailer) = self.trailers.lock().get(&key) {
             return Ok(trailer);
         }
-        let reading = read_trailer(
-            self.store.clone(),
-            object_key(run, &object.name),
-            object,
-            self.long_trailer.clone(),
-        );
-        let trailer = self.trailer_flights.join(key.clone(), reading.boxed()).await?;
+        let location = self.packs.locate(run, &object.name);
+        let reading = read_trailer(self.packs.clone(), location, object, self.long_trailer.clone());
+        let trailer = match self.trailer_flights.join(key.clone(), reading.boxed()).await {
+            Ok(trailer) => trailer,
+            Err(error) => self.moved(run, &object.name, error).await?.trailer,
+        };
         self.trailers.lock().insert(key, trailer.clone(), trailer.memory_bytes());
         Ok(trailer)
     }
 
     /// Reads the trailer past the cache. That shows that the store gives the object out, with the listed size.
     pub async fn check(&self, run: &Run, object: RemoteObject) -> Result<Arc<Trailer>, ObjectError> {
-        let key = object_key(run, &object.name);
-        read_trailer(self.store.clone(), key, object, self.long_trailer.clone()).await
+        let location = self.packs.locate(run, &object.name);
+        match read_trailer(self.packs.clone(), location, object, self.long_trailer.clone()).await {
+            Ok(trailer) => Ok(trailer),
+            Err(error) => Ok(self.moved(run, &object.name, error).await?.trailer),
+        }
+    }
+
+    /// A sweep may have merged a missing object into another since it was listed. Any other `error` comes back.
+    async fn moved(&self, run: &Run, name: &ObjectName, error: ObjectError) -> Result<Whole, ObjectError> {
+        let is_gone = |error: &ObjectError| matches!(error, ObjectError::Damaged { reason: GONE, .. });
+        let may_have_moved = is_gone(&error) && is_small(name) && self.packs.has_seen();
+        let (list_from, offsets) = (Offset::ZERO, name.offsets());
+        let question = Question { run: run.clone(), list_from, offsets, needs_all: true };
+        for _ in 0..if may_have_moved { MOST_MOVES } else { 0 } {
+            self.listings.lock().forget(run);
+            let listing = Box::pin(list(self.packs.clone(), None, question.clone()));
+            let pieces = &listing.await.map_err(ObjectError::NotNow)?.pieces;
+            if pieces.iter().any(|piece| piece.object.is_none()) {
+                break;
+            }
+            let has_all = |it: &RemoteObject| it.name.end >= name.end && it.log_bytes() <= MOST_MERGED_BYTES;
+            let Some(merged) = pieces.first().and_then(|piece| piece.object).filter(has_all) else {
+                // A sweep has failed and taken its new pack back. The old packs still have the records.
+                return Err(ObjectError::NotNow(StoreError::Unavailable("the records have moved".into())));
+            };
+            match Box::pin(self.whole(run, merged)).await {
+                Ok(whole) => return whole.part(name).ok_or(error),
+                Err(next) if is_gone(&next) => {}
+                Err(ObjectError::Damaged { key, reason, .. }) => {
+                    return Err(ObjectError::Damaged { key, offsets: name.offsets(), reason });
+                }
+                Err(other) => return Err(other),
+            }
+        }
+        Err(error)
     }
 
     /// The next call of `trailer` reads the object.
@@ -207,9 +274,18 @@ impl Objects {
         memory: Reservation,
     ) -> Result<Bytes, ObjectError> {
         let (Some(first), Some(last)) = (blocks.first(), blocks.last()) else { return Ok(Bytes::new()) };
-        let (key, start, end) = (object_key(run, name), first.stored.start, last.stored.end);
+        let (location, start, end) = (self.packs.locate(run, name), first.stored.start, last.stored.end);
         self.fetch_throttle.pass(end - start, || (self.rates)().fetch).await;
-        let bytes = self.store.get_range(&key, start..end).await;
+        let (bytes, key) = (self.packs.read(&location, start..end).await, location.key);
+        if let Err(error @ StoreError::Missing(_)) = bytes {
+            let error = ObjectError::of_store(&key, name, error);
+            let Whole { trailer, batches } = self.moved(run, name, error.clone()).await?;
+            let is_own = |block: &Block| {
+                trailer.blocks.iter().any(|own| (&own.positions, own.crc) == (&block.positions, block.crc))
+            };
+            let positions = first.positions.start as usize..last.positions.end as usize;
+            return blocks.iter().all(is_own).then(|| memory.hold(batches.slice(positions))).ok_or(error);
+        }
         let bytes = bytes.map_err(|error| ObjectError::of_store(&key, name, error))?;
         Ok(memory.hold(batches_in(key, &bytes, blocks)?))
     }
@@ -221,15 +297,23 @@ impl Objects {
         object: RemoteObject,
         memory: Reservation,
     ) -> Result<Bytes, ObjectError> {
-        let (key, name) = (object_key(run, &object.name), &object.name);
+        let Whole { trailer, batches } = match self.whole(run, object).await {
+            Ok(whole) => whole,
+            Err(error) => self.moved(run, &object.name, error).await?,
+        };
+        let memory_bytes = trailer.memory_bytes();
+        self.trailers.lock().insert((run.clone(), object), trailer, memory_bytes);
+        Ok(memory.hold(batches))
+    }
+
+    async fn whole(&self, run: &Run, object: RemoteObject) -> Result<Whole, ObjectError> {
+        let (location, name) = (self.packs.locate(run, &object.name), &object.name);
         self.fetch_throttle.pass(object.size_bytes, || (self.rates)().fetch).await;
-        let bytes = self.store.get_range(&key, 0..object.size_bytes).await;
+        let (bytes, key) = (self.packs.read(&location, 0..object.size_bytes).await, location.key);
         let bytes = bytes.map_err(|error| ObjectError::of_store(&key, name, error))?;
         let trailer =
             own_trailer(object, &bytes).map_err(|error| ObjectError::of_trailer(&key, name, error))?;
-        let (batches, memory_bytes) = (batches_in(key, &bytes, &trailer.blocks)?, trailer.memory_bytes());
-        self.trailers.lock().insert((run.clone(), object), trailer, memory_bytes);
-        Ok(memory.hold(batches))
+        Ok(Whole { batches: batches_in(key, &bytes, &trailer.blocks)?, trailer })
     }
 
     /// The piece that begins at the first of the offsets. `None`: there are no offsets.
@@ -351,6 +435,12 @@ impl Objects {
         Ok(sum)
     }
 
+    /// The sum of the cached index, if that ends here. Two sums with the same first number differ by the later objects.
+    pub(super) fn indexed_bytes(&self, run: &Run, end: Offset) -> Option<(u64, u64)> {
+        let index = self.listings.lock().index(run).filter(|index| index.end() == end)?;
+        Some((index.begun_ms, index.size_bytes()))
+    }
+
     /// The offsets that no object has. Lists the run anew, and replaces what was cached.
     pub async fn gaps(&self, run: &Run, offsets: Range<Offset>) -> Result<Vec<Range<Offset>>, StoreError> {
         let mut pages = usize::MAX;
@@ -365,8 +455,10 @@ impl Objects {
         pages: &mut usize,
     ) -> Result<(Vec<Range<Offset>>, Offset), StoreError> {
         let (mut gaps, mut index) = (Vec::<Range<Offset>>::new(), RunIndex::empty(self.clock.monotonic_ms()));
-        while index.end() < offsets.end && *pages > 0 {
-            *pages -= 1;
+        let is_listed = |look: Arc<Look>| matches!(look.of(run, offsets.end), Some((_, Some(_))));
+        let cost = usize::from(!self.look.lock().upgrade().is_some_and(is_listed));
+        while index.end() < offsets.end && *pages >= cost {
+            *pages -= cost;
             let listed = self.list_behind(run, &index, offsets.end).await?;
             let unserved = listed.pieces.iter().filter(|piece| piece.object.is_none());
             for gap in unserved.filter_map(|gap| gap.within(&offsets)) {
@@ -459,17 +551,49 @@ impl Objects {
     }
 
     async fn list(&self, question: Question) -> Result<Arc<Listed>, StoreError> {
-        self.listing_flights.join(question.clone(), list(self.store.clone(), question).boxed()).await
+        let listing = list(self.packs.clone(), self.look.lock().upgrade(), question.clone());
+        self.listing_flights.join(question, listing.boxed()).await
     }
 }
 
 /// `None`: something else lies in the folder. An object with a wrong size counts as lost.
-fn object_of(folder: &str, entry: &Entry) -> Option<RemoteObject> {
+pub(super) fn object_of(folder: &str, entry: &Entry) -> Option<RemoteObject> {
     let name = ObjectName::parse(entry.key.strip_prefix(folder)?)?;
     name.fits_size(entry.size_bytes).then_some(RemoteObject { name, size_bytes: entry.size_bytes })
 }
 
-async fn list(store: Store, question: Question) -> Result<Arc<Listed>, StoreError> {
+async fn list(
+    packs: Arc<Packs>,
+    look: Option<Arc<Look>>,
+    mut question: Question,
+) -> Result<Arc<Listed>, StoreError> {
+    // The packs come first, because a sweep moves records from them into the run's folder.
+    let (view, seen) = match look.as_ref().and_then(|look| look.of(&question.run, question.offsets.end)) {
+        Some((view, seen)) => (view.clone(), seen),
+        None => (packs.list(&question.run.owner).await?, None),
+    };
+    loop {
+        let (mut objects, offsets) = match seen {
+            Some(seen) => (seen.to_vec(), question.offsets.clone()),
+            None => list_folder(&packs.store, question.clone()).await?,
+        };
+        objects.extend(view.members_of(&question.run).map(|member| member.object));
+        objects.sort_by_key(|object| object.name.first);
+        let listed = Listed::of(&objects, offsets);
+        let has_gap = listed.pieces.iter().any(|piece| piece.object.is_none());
+        // A merged object begins earlier than the members that an older listing has shown.
+        if !has_gap || question.list_from == Offset::ZERO || !packs.has_seen() {
+            return Ok(Arc::new(listed));
+        }
+        question.list_from = Offset::ZERO;
+    }
+}
+
+/// Also returns the offsets for which it has all objects.
+async fn list_folder(
+    store: &Store,
+    question: Question,
+) -> Result<(Vec<RemoteObject>, Range<Offset>), StoreError> {
     let Question { run, list_from, mut offsets, needs_all } = question;
     let (folder, mut objects) = (run_folder(&run), Vec::<RemoteObject>::new());
     let mut listing = store.list(&folder).after(&key_before(&run, list_from));
@@ -490,31 +614,31 @@ async fn list(store: Store, question: Question) -> Result<Arc<Listed>, StoreErro
             break;
         }
     }
-    Ok(Arc::new(Listed::of(&objects, offsets)))
+    Ok((objects, offsets))
 }
 
 async fn read_trailer(
-    store: Store,
-    key: String,
+    packs: Arc<Packs>,
+    location: Location,
     object: RemoteObject,
     long_trailer: Arc<tokio::sync::Mutex<()>>,
 ) -> Result<Arc<Trailer>, ObjectError> {
     let RemoteObject { name, size_bytes } = object;
-    let unread = |error| ObjectError::of_store(&key, &name, error);
-    let wrong = |error| ObjectError::of_trailer(&key, &name, error);
+    let unread = |error| ObjectError::of_store(&location.key, &name, error);
+    let wrong = |error| ObjectError::of_trailer(&location.key, &name, error);
     let last = |bytes: u64| size_bytes.saturating_sub(bytes)..size_bytes;
-    let tail = store.get_range(&key, last(TAIL_BYTES)).await.map_err(unread)?;
+    let tail = packs.read(&location, last(TAIL_BYTES)).await.map_err(unread)?;
     let length = Trailer::length_in(&tail).map_err(wrong)? as u64;
     if length <= TAIL_BYTES || length > size_bytes {
         return own_trailer(object, &tail).map_err(wrong);
     }
     drop(tail);
     let _turn = long_trailer.lock().await;
-    own_trailer(object, &store.get_range(&key, last(length)).await.map_err(unread)?).map_err(wrong)
+    own_trailer(object, &packs.read(&location, last(length)).await.map_err(unread)?).map_err(wrong)
 }
 
 /// `tail` is an end of the object.
-fn own_trailer(object: RemoteObject, tail: &[u8]) -> Result<Arc<Trailer>, TrailerError> {
+pub(super) fn own_trailer(object: RemoteObject, tail: &[u8]) -> Result<Arc<Trailer>, TrailerError> {
     let (length, (own_name, trailer)) = (Trailer::length_in(tail)? as u64, Trailer::parse(tail)?);
     let own_name = ObjectName { size_bytes: object.name.size_bytes, ..own_name };
     if own_name != object.name || trailer.stored_bytes().checked_add(length) != Some(object.size_bytes) {

@@ -38,6 +38,11 @@ pub fn logs_folder(owner: &Owner) -> String {
     format!("{}logs/", owner_folder(owner))
 }
 
+/// It sorts behind all runs.
+pub fn packs_folder(owner: &Owner) -> String {
+    format!("{}packs/", logs_folder(owner))
+}
+
 pub fn points_folder(owner: &Owner) -> String {
     format!("{}points/", owner_folder(owner))
 }
@@ -72,7 +77,7 @@ pub fn run_of(owner: &Owner, folder: &str) -> Option<Run> {
     Some(Run { owner: owner.clone(), number: RunId(number), term })
 }
 
-/// `None`: the key is that of `adoption`, or this version writes no such key in the owner's folder.
+/// `None`: the key is that of `adoption` or of a pack, or this version writes no such key in the owner's folder.
 pub fn place_of(owner: &Owner, key: &str) -> Option<Place> {
     let (folder, name) = key.split_at(key.rfind('/')? + 1);
     match folder.strip_prefix(&owner_folder(owner))? {

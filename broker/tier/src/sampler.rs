@@ -91,7 +91,7 @@ impl Sampler {
         reader: &Reader,
         ownership: &Ownership,
         broker: BrokerId,
-        interval: Duration,
+        (interval, lists): (Duration, bool),
     ) {
         let (mut images, mut last, mut pauses) = (
             self.applied.watch(),
@@ -127,7 +127,7 @@ impl Sampler {
             *self.state.lock() = Sampled::ReadAt(Instant::now());
             let began = Instant::now();
             let next = |after| Some(next_sampled(&self.applied.image(), broker, after)?.0);
-            for id in listed_in_turn(last_listed.or(last), next) {
+            for id in listed_in_turn(last_listed.or(last), next).into_iter().filter(|_| lists) {
                 last_listed = Some(id);
                 let Some(tier) = self.applied.image().tier(id).cloned() else { continue };
                 let from = listed_below.remove(&id).unwrap_or(Offset::ZERO);

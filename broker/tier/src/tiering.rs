@@ -7,17 +7,21 @@ use broker_metadata::store::SyncedImage;
 use broker_metadata::{ControllerChannel, MetadataCache};
 use common::config::BrokerConfig;
 use common::config::tiering::ObjectCompression;
+use common::metadata::tier::Run;
+use common::process::clock::{Clock, SystemClock};
 use common::process::task::TaskGroup;
 use tokio::sync::Semaphore;
 
 use super::backup::BackupRules;
 use super::chains::turns::Turns;
+use super::format::BuiltObject;
 use super::objects::Objects;
 use super::ownership::{OwnerCheck, Ownership};
 use super::proposer::Proposer;
 use super::reader::Reader;
 use super::rollback::RollbackWatch;
 use super::sampler::{Sampler, sample_interval};
+use super::store::StoreError;
 
 const DISK_TURNS: usize = 8;
 const LISTING_TURNS: usize = 16;
@@ -75,6 +79,14 @@ impl Tiering {
         }
     }
 
+    /// One try. Only `kagami backup run` merges packs, and a log with much to upload must not wait for others.
+    pub async fn upload(&self, objects: &Objects, run: &Run, built: &BuiltObject) -> Result<(), StoreError> {
+        match self.backup.is_some() && built.object.log_bytes() < self.object_bytes / 2 {
+            true => objects.upload_shared(run, built, SystemClock::new().now_ms()).await,
+            false => objects.upload(run, built).await,
+        }
+    }
+
     pub fn start(
         self: &Arc<Self>,
         config: &BrokerConfig,
@@ -97,11 +109,11 @@ impl Tiering {
         });
         let Some(reader) = self.reader.clone() else { return };
         let (this, shutdown) = (self.clone(), tasks.shutdown_token());
-        let (broker, interval) = (config.node_id, sample_interval(config));
+        // The process of a backup lists all objects itself, with fewer requests.
+        let (broker, interval, lists) = (config.node_id, sample_interval(config), self.backup.is_none());
         tasks.spawn("tier-test-reads", async move {
-            shutdown
-                .run_until_cancelled(Box::pin(this.sampler.run(&reader, &this.ownership, broker, interval)))
-                .await;
+            let sampling = this.sampler.run(&reader, &this.ownership, broker, (interval, lists));
+            shutdown.run_until_cancelled(Box::pin(sampling)).await;
         });
     }
 }

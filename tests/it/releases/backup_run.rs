@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 use super::bucket;
 use super::fixture::{Interface, commits, file, lock_addresses, start, unpack, values};
-use crate::support::{LIMIT, slots};
+use crate::support::{LIMIT, batch, slots};
 
 #[tokio::test]
 async fn the_directory_and_the_store_of_a_release_go_on_and_keep_its_incidents() -> Result<()> {
@@ -62,6 +62,14 @@ async fn go_on(commit: &str, host: &str) -> Result<()> {
         );
     }
     desk.kagami("backup accept store.properties --topic '.*' --yes").await?;
+    paris.write("orders", 0, batch(&["10"])).await?;
     desk.kagami(&run).await?;
-    desk.kagami(check).await.map(drop)
+    desk.kagami(check).await?;
+
+    // The log now has an object of the release, and a member of a pack.
+    ensure!(!s3.keys("/packs/").is_empty(), "{:?}", s3.keys(""));
+    let flags = "--topic orders --as orders-back --directory orders --yes";
+    desk.kagami(&format!("restore --from store.properties --to {kafka} {flags}")).await?;
+    ensure!(values(&mut paris, "orders-back").await? == [written, vec!["10".to_owned()]].concat());
+    Ok(())
 }

@@ -120,7 +120,8 @@ async fn the_raise_goes_on_after_a_kill() -> Result<()> {
 fn only_the_migration_names_a_level_up_to_the_floor() -> Result<()> {
     const MIGRATION: [&str; 3] = ["features.rs", "floor.rs", "first_release.rs"];
     let gate = regex::Regex::new(r"(?:LEVEL: i16 =|metadata_level\(\) [<>=]=?) (\d+)")?;
-    let mut folders = Vec::from(["common", "mirror", "report", "controller", "broker", "cli"].map(|it| root().join(it)));
+    let mut folders =
+        Vec::from(["common", "mirror", "report", "controller", "broker", "cli"].map(|it| root().join(it)));
     let (mut gates, mut old) = (0, Vec::new());
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {

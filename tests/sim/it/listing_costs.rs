@@ -301,7 +301,8 @@ async fn a_rebuild_lists_no_more_for_a_longer_history_and_counts_what_it_has_not
         let lost = site.lose(&tier.ranges[0]).await?;
         site.s3.inject(Rule::of(Fault::Fail(503, "SlowDown")).times(1));
         let (requests, checked) = site.rebuild().await?;
-        assert_eq!(requests, 1 + 2 * (100 + 1));
+        // The failed request, two listings of the packs, and the pages and the last trailer of each log.
+        assert_eq!(requests, 1 + 2 + 2 * (100 + 1));
         assert_eq!(Vec::from_iter(checked.losses), [(id, vec![lost])]);
         let logs = site.history.image.tiers.partitions.values();
         let unchecked: i64 = logs.map(|log| log.ranges[2 * weeks - 1].from.0 - log.ranges[99].from.0).sum();

@@ -4,6 +4,7 @@ mod fuzzing;
 mod listing_costs;
 mod many_ranges;
 mod object_store;
+mod packs;
 mod remote_reads;
 mod simulation;
 mod witness_store;

@@ -32,8 +32,11 @@ pub fn open(lines: Vec<(String, String)>, changes: &[(&str, &str)]) -> Result<St
     Ok(Store::open(&BrokerConfig::from_properties(&file)?.0.remote_store.context("a store")?)?)
 }
 
+/// As a daemon has them.
 pub fn objects(store: Store) -> Objects {
-    Objects::new(store, || Rates { copy: i64::MAX, fetch: i64::MAX })
+    let objects = Objects::new(store, || Rates { copy: i64::MAX, fetch: i64::MAX });
+    objects.expect_no_packs_of(|_| true);
+    objects
 }
 
 pub fn run() -> Run {

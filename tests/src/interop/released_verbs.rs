@@ -43,9 +43,7 @@ pub async fn each_verb_of_the_last_release_works() -> Result<()> {
         ("a released source", [Daemons::Released, Daemons::New]),
         ("a released copy", [Daemons::New, Daemons::Released]),
     ] {
-        let sites = || async {
-            anyhow::Ok((Site::start(paris).await?, Site::start(berlin).await?))
-        };
+        let sites = || async { anyhow::Ok((Site::start(paris).await?, Site::start(berlin).await?)) };
         Box::pin(there_and_back(sites().await?)).await.context(name)?;
         Box::pin(strictly_there(sites().await?)).await.context(name)?;
         note(&format!("{name}: each verb works"));

@@ -166,7 +166,7 @@ impl Lead {
         let mut owner = self.tiering().ownership.watch();
         let _ =
             owner.wait_for(|it| matches!(&it.check, OwnerCheck::Valid(owner) if *owner == run.owner)).await;
-        let result = objects.upload(&run, &object.built).await;
+        let result = self.tiering().upload(objects, &run, &object.built).await;
         (object, result)
     }
 

@@ -33,6 +33,8 @@ struct Surveyed {
     open_gap: Option<Offset>,
     /// The log start from which the log has got the epochs.
     epochs_from: Option<Offset>,
+    /// In a backup: the first object that the last pass of retention has kept, and where it begins.
+    oldest: Option<(Offset, Stretch)>,
 }
 
 impl Lead {
@@ -109,7 +111,7 @@ impl Lead {
         if is_retention_due {
             self.update(|leading| leading.is_retention_due = false);
             // A size that is too low only makes the retention keep more.
-            self.apply_retention(objects, &tier, log, inventory.listed_bytes()).await?;
+            self.apply_retention(objects, &tier, log, inventory.listed_bytes(), &mut surveyed.oldest).await?;
         }
         Ok(inventory.next_turn())
     }
@@ -120,6 +122,7 @@ impl Lead {
         tier: &PartitionTier,
         log: Arc<SharedLog>,
         remote_bytes: u64,
+        oldest: &mut Option<(Offset, Stretch)>,
     ) -> Result<(), Stall> {
         let retention = Retention::of(log.read().config());
         let local_bytes = log.read().size_bytes();
@@ -131,6 +134,13 @@ impl Lead {
         let may_go = |newest_ms: i64, newer_remote_bytes: u64| {
             newest_ms < 0 || !retention.keeps(newest_ms, newer_remote_bytes + local_bytes, now_ms)
         };
+        // The cache cannot keep the pieces of thousands of logs, and a pass that removes nothing must not list them.
+        let stays = |(start, first): &(Offset, Stretch)| {
+            *start == tier.log_start && first.end <= tier.remote_end && !may_go(first.newest_ms, remote_bytes)
+        };
+        if oldest.as_ref().is_some_and(stays) {
+            return Ok(());
+        }
         let stretches = match objects {
             Some(objects) => {
                 let counts_age = retention.oldest_kept_ms(now_ms).is_some();
@@ -138,6 +148,11 @@ impl Lead {
             }
             None => Vec::new(),
         };
+        let starts = [tier.log_start].into_iter().chain(stretches.iter().map(|it| it.end));
+        let mut listed = starts.zip(stretches.iter().copied()).filter(|(_, it)| it.newest_ms < i64::MAX);
+        *oldest = listed
+            .find(|(_, it)| !may_go(it.newest_ms, remote_bytes))
+            .filter(|_| self.tiering().backup.is_some());
         let find = move || log.read().retention_start(&stretches, log.high_watermark(), now_ms);
         let start =
             on_disk(self.tiering(), find).await?.map_err(|error| Stall::Unreadable(error.to_string()))?;

@@ -3,6 +3,7 @@
 
 use common::ids::TopicIdPartition;
 use common::metadata::tier::{RemoteRange, TierProposal};
+use common::process::clock::{Clock, SystemClock};
 use kagami_mirror::reason::Reason;
 use kagami_mirror::reason::bearing::Mark;
 
@@ -60,8 +61,9 @@ impl Backup<'_> {
     pub async fn sweep(self, keeping: &Keeping) -> Result<(), String> {
         let (objects, mut deleted) = (objects(self.0).map_err(|it| it.why)?, Deleted::default());
         let mut sweeper = Sweeper::new(MOST_REQUESTS);
+        let merging = (SystemClock::new().now_ms(), self.0.replicas.tiering().compression.applies(true));
         let swept =
-            Box::pin(sweeper.sweep_backup(objects.store(), &self.0.metadata, keeping, &mut deleted)).await;
+            Box::pin(sweeper.sweep_backup(&objects, &self.0.metadata, keeping, merging, &mut deleted)).await;
         note_sweep(self.0, swept, deleted)
     }
 

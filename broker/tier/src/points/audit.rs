@@ -15,6 +15,7 @@ use super::folders::{release_of, runs_of};
 use super::forgotten::{Claim, Claims, distinct};
 use super::format::PointName;
 use super::reading::{self, AT_ONCE, ReadError, StoredPoint, next_page};
+use super::sweep::outside;
 use crate::chains::CHAIN_EPOCH;
 use crate::objects::{ObjectError, Objects};
 use crate::paths::{Place, key_before, place_of, run_folder};
@@ -172,7 +173,12 @@ pub async fn of_folder(
 ) -> Result<Audit, StoreError> {
     let (store, is_own) = (objects.store(), now.tiers.owner.as_ref() == Some(folder));
     let was_judged = was_judged(store, now, catalog, folder).await?;
-    let runs = if was_judged { Vec::new() } else { runs_of(store, folder).await? };
+    let mut runs = BTreeSet::new();
+    if !was_judged {
+        runs.extend(objects.packs.list(folder).await?.runs().cloned());
+        runs.extend(runs_of(store, folder).await?);
+    }
+    let runs = Vec::from_iter(runs);
     let (mut claims, mut unreadable) = (Claims::new(now, folder, &runs), Vec::new());
     for owner in catalog.0.keys() {
         let mut rest: Vec<&PointName> = match owner {
@@ -240,7 +246,9 @@ async fn confirm(objects: &Objects, now: &MetadataImage, claim: &Claim) -> Resul
     // A point's word counts even if a listing does not show the objects.
     let stretches = match claim.point {
         Some(_) => Vec::from_iter(Some(claim.offsets())),
-        None => uploaded(objects.store(), &claim.range).await?,
+        None => {
+            [packed(objects, &claim.range).await?, uploaded(objects.store(), &claim.range).await?].concat()
+        }
     };
     let mut confirmed = Vec::new();
     for offsets in stretches {
@@ -253,6 +261,14 @@ async fn confirm(objects: &Objects, now: &MetadataImage, claim: &Claim) -> Resul
         }
     }
     Ok(confirmed)
+}
+
+/// The offsets of the range that lie in packs.
+async fn packed(objects: &Objects, range: &RemoteRange) -> Result<Vec<Range<Offset>>, StoreError> {
+    let view = objects.packs.list(&range.run.owner).await?;
+    let names = view.members_of(&range.run).map(|it| it.object.name).filter(|name| name.epoch != CHAIN_EPOCH);
+    let gaps = outside(range.from..range.end, names.map(|name| name.offsets()));
+    Ok(outside(range.from..range.end, gaps.into_iter()))
 }
 
 /// The offsets of the objects that begin in the range. Neighbours are joined.

@@ -36,6 +36,8 @@ pub struct StoredPoint {
     name: PointName,
     key: String,
     header: Header,
+    /// What was read with the header.
+    first: Bytes,
 }
 
 /// A compressed point that has all its ranges itself, so that later points can refer to them.
@@ -63,7 +65,7 @@ async fn get(store: &Store, key: &str, positions: std::ops::Range<u64>) -> Resul
 }
 
 /// With a second try, as `get`.
-pub(super) async fn next_page(listing: &mut Listing) -> Result<Option<Page>, StoreError> {
+pub(crate) async fn next_page(listing: &mut Listing) -> Result<Option<Page>, StoreError> {
     match listing.next_page().await {
         Err(error) if error.is_passing() => {}
         other => return other,
@@ -79,7 +81,7 @@ impl StoredPoint {
         if !header.is_of(name) {
             return Err(unreadable(&key, "it holds another point"));
         }
-        Ok(StoredPoint { store: store.clone(), name: name.clone(), key, header })
+        Ok(StoredPoint { store: store.clone(), name: name.clone(), key, header, first: bytes })
     }
 
     pub fn unreadable(&self, error: PointError) -> ReadError {
@@ -88,7 +90,10 @@ impl StoredPoint {
 
     /// Checks the CRC.
     async fn stored(&self, section: Section) -> Result<Bytes, ReadError> {
-        let bytes = get(&self.store, &self.key, self.header.positions(section)).await?;
+        let bytes = match self.header.positions(section) {
+            at if at.end <= self.first.len() as u64 => self.first.slice(at.start as usize..at.end as usize),
+            at => get(&self.store, &self.key, at).await?,
+        };
         self.header.check(section, &bytes).map_err(|error| self.unreadable(error))?;
         Ok(bytes)
     }
@@ -247,6 +252,21 @@ pub async fn all_needs(
         }
     }
     Ok(bases)
+}
+
+/// So many first bytes usually hold the summary of a point that is like this one.
+pub async fn summary_bytes(store: &Store, name: &PointName) -> u64 {
+    let end = StoredPoint::open(store, name).await.map(|it| it.header.positions(Section::Summary).end);
+    end.map_or(0, |end| end + end / 4)
+}
+
+/// As `summary`, with one request if the point's first bytes have it.
+pub async fn summary_within(store: &Store, name: &PointName, bytes: u64) -> Result<Summary, ReadError> {
+    let first = store.get_range(&name.key(), 0..bytes).await.unwrap_or_default();
+    let Some(header) = Header::parse(&first).ok().filter(|header| header.is_of(name)) else {
+        return summary(store, name).await;
+    };
+    StoredPoint { store: store.clone(), name: name.clone(), key: name.key(), header, first }.summary().await
 }
 
 pub async fn summary(store: &Store, name: &PointName) -> Result<Summary, ReadError> {

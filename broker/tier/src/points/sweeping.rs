@@ -22,6 +22,7 @@ use super::sweep::{Needed, Sweep, is_foreign, needs_of};
 use super::sweep_position::SweepPosition;
 use super::unlisted::Unlisted;
 use crate::objects::Objects;
+use crate::packs::repacking::Repacking;
 use crate::paths::{PROBES, Place, owner_folder, place_of, points_folder};
 use crate::store::{Page, Store, StoreError};
 
@@ -132,6 +133,8 @@ impl Sweeper {
             image.tiers.earlier_owners.iter().filter(|earlier| earlier.adopted_ms.is_some()).count();
         let has_all_folders = adoptions + 1 == folders.len();
         let mut walk = Walk::new(store, metadata, (&sweep, &catalog), deleted, Unlisted::of(&now, &folders));
+        // A daemon writes no packs, so all members of an adopted backup are due for objects of their own.
+        walk.repack(objects, &folders[1..], (i64::MAX, true)).await?;
         let (began, stopped) = self.list_part(&mut walk, owner, &mut folders, pages).await?;
         gaps.extend(walk.unlisted.gaps(began.as_deref(), stopped.as_deref()));
         let is_whole = began.is_none() && stopped.is_none();
@@ -141,18 +144,24 @@ impl Sweeper {
     /// For `kagami backup run`, which is the only writer of its folders, and decides itself which points stay.
     pub async fn sweep_backup(
         &mut self,
-        store: &Store,
+        objects: &Objects,
         metadata: &MetadataCache,
         keeping: &Keeping,
+        (now_ms, compresses): (i64, bool),
         deleted: &mut Deleted,
     ) -> Result<(), SweepError> {
-        let image = metadata.image();
+        let (store, image) = (objects.store(), metadata.image());
         let Some(owner) = &image.tiers.owner else { return Ok(()) };
         store.delete(&[format!("{PROBES}sweep")]).await?;
         let catalog = catalog(store, &image).await?;
         let (sweep, mut folders) = keeping.plan(store, &image, &catalog).await?;
         let mut walk = Walk::new(store, metadata, (&sweep, &catalog), deleted, Unlisted::of(&image, &[]));
-        self.list_part(&mut walk, owner, &mut folders, self.most_requests).await.map(drop)
+        self.list_part(&mut walk, owner, &mut folders, self.most_requests).await?;
+        match walk.repack(objects, &folders, (now_ms, compresses)).await {
+            // The store is known to take no writes, and the packs wait until it has room.
+            Err(SweepError::Store(_)) if keeping.given_up.is_some() => Ok(()),
+            outcome => outcome,
+        }
     }
 
     /// Returns the keys behind which it has begun and stopped. `None` is the start or the end of all folders.
@@ -320,6 +329,25 @@ impl<'a> Walk<'a> {
             unlisted,
             has_logs: false,
         }
+    }
+
+    async fn repack(
+        &mut self,
+        objects: &Objects,
+        folders: &[Owner],
+        (now_ms, compresses): (i64, bool),
+    ) -> Result<(), SweepError> {
+        let (sweep, points) = (self.sweep, self.catalog.0.values().flatten());
+        let kept =
+            points.filter(|(name, _)| !sweep.deletes(&name.owner, &Place::Point(name.offset, name.term)));
+        let oldest_point_ms = kept.map(|(_, stored_ms)| *stored_ms).min().unwrap_or(i64::MIN);
+        for owner in folders {
+            let (deletes, image) = (|place: &Place| sweep.deletes(owner, place), self.metadata.image());
+            let repacking =
+                Repacking { owner, deletes: &deletes, image: &image, now_ms, oldest_point_ms, compresses };
+            Box::pin(repacking.run(&objects.packs, self.deleted)).await?;
+        }
+        Ok(())
     }
 
     async fn sweep_whole(&mut self, folders: &[Owner], part: fn(&Owner) -> String) -> Result<(), SweepError> {

@@ -30,13 +30,14 @@ pub(super) async fn start_kafka() -> Result<RealKafka> {
 pub async fn run() -> Result<()> {
     let kafka = start_kafka().await?;
     let side = Side::new(&kafka.bootstrap());
-    let cases: [Case<'_>; 12] = [
+    let cases: [Case<'_>; 13] = [
         (
             "all-recreated",
             Box::pin(a_restore_after_a_recreation_prints_the_command_for_the_old_records(&side)),
         ),
         ("ordinary", Box::pin(a_running_backup_can_be_restored(&side))),
         ("kills", Box::pin(a_kill_loses_nothing(&side))),
+        ("trickle", Box::pin(a_trickle_in_many_partitions_needs_few_objects_and_requests(&side))),
         ("lost-directory", Box::pin(a_lost_directory_is_continued_from_the_store(&side))),
         ("refusals", Box::pin(a_second_process_and_another_store_are_refused(&side))),
         ("nightly-wipe", Box::pin(the_run_that_copies_a_wipe_keeps_the_point_before_it(&side))),
@@ -148,6 +149,56 @@ async fn a_kill_loses_nothing(kafka: &Side) -> Result<()> {
     machine.once(DATA, "", 0).await?;
     machine.sites.kagami(&format!("backup check {STORE} --read-data")).await?;
     ensure_restored(&machine, kafka, "killed", &values(&written)).await
+}
+
+async fn a_trickle_in_many_partitions_needs_few_objects_and_requests(kafka: &Side) -> Result<()> {
+    const PARTITIONS: i32 = 60;
+    const ROUNDS: usize = 10;
+    const BEFORE_DELETION: &str = "tier.repack.delete";
+    let (machine, words) =
+        (begin(kafka, "trickle").await?, Vec::from_iter((0..ROUNDS).map(|it| format!("round{it}"))));
+    kafka.client().create_topic("trickle-wide", PARTITIONS, 1, &[]).await?;
+    kafka.client().create_topic("trickle-table", 1, 1, &[("cleanup.policy", "compact")]).await?;
+    machine.sites.faults().hold(BEFORE_DELETION)?;
+    let running = machine.start(DATA, "--override remote.log.sweep.interval.ms=1000").await?;
+    for (round, word) in (1..).zip(&words) {
+        kafka.write_keys("trickle-table", 0, &[(word, Some(word))]).await?;
+        for partition in 0..PARTITIONS {
+            kafka.write("trickle-wide", partition, word, 1).await?;
+        }
+        machine.await_offsets("trickle-wide", round * i64::from(PARTITIONS)).await?;
+    }
+    machine.sites.faults().reached(BEFORE_DELETION).await?;
+    stop(running, "KILL").await?;
+    machine.sites.faults().release(BEFORE_DELETION)?;
+    let (puts, of_runs) = (machine.s3.requests(Call::Put, "/logs/"), machine.s3.keys("/logs/0"));
+    ensure!(puts <= 6 * ROUNDS && of_runs.is_empty(), "{puts} PUTs, and {of_runs:?}");
+
+    machine.once(DATA, "", 0).await?;
+    ensure!(machine.s3.keys("/logs/").len() <= 2, "{:?}", machine.s3.keys("/logs/"));
+    let requests = || [Call::List, Call::Get].map(|call| machine.s3.requests(call, "/logs/"));
+    let before = requests();
+    machine.check("", 0).await?;
+    let [listings, reads] = [0, 1].map(|call| requests()[call] - before[call]);
+    ensure!(listings <= 4 && reads <= 25, "the check has made {listings} LISTs and {reads} GETs");
+    let (_, listed) = machine.sites.json(&format!("backup list {STORE}")).await?;
+    let sizes = Vec::from_iter(
+        machine.s3.keys("/").into_iter().filter_map(|key| Some(machine.s3.object(&key)?.len())),
+    );
+    let (store, bytes) = (&listed["store"], sizes.iter().sum::<usize>());
+    ensure!(
+        store["objects"] == sizes.len() && store["bytes"] == bytes && store["bytes_of_last_day"] == bytes,
+        "{store}"
+    );
+
+    // Two days later each partition has its own object, which a new directory continues.
+    machine.lose(DATA)?;
+    machine.nights(&[2]).await?;
+    ensure!(machine.s3.keys("/packs/").is_empty(), "{:?}", machine.s3.keys("/logs/"));
+    machine.check("--read-data", 0).await?;
+    ensure_restored(&machine, kafka, "trickle-table", &words).await?;
+    let written = Vec::from_iter(words.iter().map(|word| format!("{word}-0")));
+    ensure_restored(&machine, kafka, "trickle-wide", &written).await
 }
 
 async fn a_lost_directory_is_continued_from_the_store(kafka: &Side) -> Result<()> {

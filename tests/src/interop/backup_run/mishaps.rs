@@ -1,11 +1,12 @@
 //! Mishaps of the store, the directory and Kafka's disk. The next run ends each of them, without an operator.
 
+use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
 use super::cases::{DATA, begin, ensure_restored};
-use super::{LIMIT, PLAIN, stop, values};
+use super::{LIMIT, PLAIN, large, stop, values};
 use crate::cluster::ClusterSpec;
 use crate::eventually::eventually;
 use crate::interop::restore::{Case, run_cases};
@@ -33,33 +34,50 @@ pub async fn run() -> Result<()> {
     run_cases(cases).await
 }
 
+/// Each mishap meets a pack of two small partitions, and the object of a large one.
 async fn the_next_run_uploads_a_lost_or_damaged_object_again(kafka: &Side) -> Result<()> {
-    let mut machine = begin(kafka, "holed").await?;
+    const TOPICS: [&str; 3] = ["holed", "holed-too", "holed-large"];
+    let (mut machine, mut written) = (begin(kafka, "holed").await?, [values(&[("old", 5)]), vec![], vec![]]);
     machine.arguments += &format!(" {PLAIN}");
-    machine.once(DATA, "", 0).await?;
-    kafka.write("holed", 0, "new", 2).await?;
-    machine.once(DATA, "", 0).await?;
+    for topic in &TOPICS[1..] {
+        kafka.client().create_topic(topic, 1, 1, &[]).await?;
+    }
     for (damage, check) in [("deleted", ""), ("emptied", ""), ("cut", ""), ("flipped", "--read-data")] {
-        for key in machine.keys_with("old-4") {
+        for word in [damage, "new"] {
+            for (topic, written) in TOPICS.into_iter().zip(&mut written) {
+                let word = if topic == "holed-large" { large(word) } else { word.to_owned() };
+                kafka.write(topic, 0, &word, 1).await?;
+                written.extend(values(&[(&word, 1)]));
+            }
+            machine.once(DATA, "", 0).await?;
+        }
+        let (value, keys) = (format!("{damage}-0"), machine.keys_with(&format!("{damage}-0")));
+        let packs = keys.iter().filter(|key| key.contains("/packs/")).count();
+        ensure!(packs > 0 && keys.len() == packs + 1, "{keys:?}");
+        for key in keys {
             let bytes = machine.s3.object(&key).context("no object")?;
+            let position =
+                bytes.windows(value.len()).position(|it| it == value.as_bytes()).context("gone")?;
             match damage {
                 "deleted" => drop(machine.s3.delete(&key)?),
                 "emptied" => machine.s3.put(&key, Vec::new()),
-                "cut" => machine.s3.put(&key, bytes.slice(..bytes.len() - 1)),
-                _ => machine
-                    .s3
-                    .flip_bit(&key, bytes.windows(5).position(|it| it == b"old-4").context("gone")?)?,
+                "cut" => machine.s3.put(&key, bytes.slice(..position)),
+                _ => machine.s3.flip_bit(&key, position)?,
             }
         }
         let told = machine.check(check, 1).await.context(damage)?;
-        ensure!(told.contains("lost the offsets 0 to"), "{damage}: {told}");
+        let losses = BTreeSet::from_iter(TOPICS.iter().filter(|topic| told.contains(&format!("{topic}-0"))));
+        ensure!(losses.len() >= if damage == "flipped" { 2 } else { 3 }, "{damage}: {told}");
         if damage == "cut" {
             machine.lose(DATA)?;
         }
         machine.once(DATA, "", 0).await.context(damage)?;
         machine.check("--read-data", 0).await.context(damage)?;
     }
-    ensure_restored(&machine, kafka, "holed", &values(&[("old", 5), ("new", 2)])).await
+    for (topic, written) in TOPICS.into_iter().zip(written) {
+        ensure_restored(&machine, kafka, topic, &written).await?;
+    }
+    Ok(())
 }
 
 async fn the_next_run_uploads_a_lost_compacted_topic_again(kafka: &Side) -> Result<()> {
@@ -111,7 +129,7 @@ async fn a_store_that_takes_no_writes_shrinks(kafka: &Side) -> Result<()> {
     let mut machine = begin(kafka, "full").await?;
     machine.arguments += &format!(" {PLAIN}");
     kafka.client().create_topic("full-logs", 1, 1, &[]).await?;
-    kafka.write("full-logs", 0, "bulk", 3).await?;
+    kafka.write("full-logs", 0, &large("bulk"), 3).await?;
     machine.once(DATA, "", 0).await?;
     machine.s3.inject(Rule::of(Fault::Fail(507, "InsufficientStorage")).call(Call::Put));
     machine.is_refused(DATA, "", "--delete-older-records").await?;

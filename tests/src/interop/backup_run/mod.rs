@@ -172,6 +172,11 @@ async fn stop(running: Running, signal: &str) -> Result<String> {
     said(running.finish().await?, if signal == "KILL" { -1 } else { 0 })
 }
 
+/// A record with this word is too large to share a pack.
+fn large(word: &str) -> String {
+    format!("{}{word}", "-".repeat(140_000))
+}
+
 /// What `Side::write` writes.
 fn values(parts: &[(&str, usize)]) -> Vec<String> {
     parts.iter().flat_map(|(word, count)| (0..*count).map(move |number| format!("{word}-{number}"))).collect()

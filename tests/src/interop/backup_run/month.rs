@@ -136,7 +136,9 @@ impl Month {
         for (topic, partition) in
             TOPICS.into_iter().flat_map(|it| (0..PARTITIONS).map(move |index| (it, index)))
         {
-            let new = values(&[(&format!("{topic}/{partition}/{night}/"), 100)]);
+            // The store's mishaps meet this partition. It is too large for the packs, which all others share.
+            let padding = "-".repeat(if (topic, partition) == (TOPICS[0], 0) { 700 } else { 0 });
+            let new = values(&[(&format!("{topic}/{partition}/{night}/{padding}"), 100)]);
             let pairs = Vec::from_iter(new.iter().map(|value| (value.as_str(), Some(value.as_str()))));
             self.kafka.write_keys(topic, partition, &pairs).await?;
             content.entry(topic).or_insert_with(|| vec![Vec::new(); 2])[partition as usize].extend(new);

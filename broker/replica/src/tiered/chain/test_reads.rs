@@ -31,6 +31,8 @@ pub(super) struct Cursor {
     read_below: Offset,
     /// The start of the last turn without a failure, by the steady clock.
     turn_ms: i64,
+    /// The process of a backup lists all objects itself, with fewer requests.
+    lists: bool,
 }
 
 type Tested<T> = Result<T, (Box<Spot>, Unread)>;
@@ -104,8 +106,9 @@ impl Partition {
         let (Ok(objects), Some(chain)) = (self.own_objects(), image.chain(self.id)) else { return };
         let [_, random, _] = History::sampled_offsets(&chain.tier);
         let known = self.lock_for_job().tiered.chain.progress.cursor;
-        let turn_ms = self.context.steady_ms();
-        let mut cursor = known.unwrap_or(Cursor { listed_below: Offset::ZERO, read_below: random, turn_ms });
+        let (turn_ms, lists) = (self.context.steady_ms(), self.tiering().backup.is_none());
+        let mut cursor =
+            known.unwrap_or(Cursor { listed_below: Offset::ZERO, read_below: random, turn_ms, lists });
         let pass_ms = ms(self.context.config.scrub_interval.saturating_mul(INTERVALS_IN_PASS));
         let all_blocks = blocks_of(chain, self.tiering().object_bytes);
         let blocks = due_blocks(all_blocks, turn_ms - cursor.turn_ms, pass_ms).max(least_blocks);
@@ -152,7 +155,9 @@ impl Cursor {
             }
         }
         let Some(range) = tier.range_at(self.listed_below) else { return Ok(()) };
-        within(limit, range, self.listed_below, history.test_range(range)).await?;
+        if self.lists {
+            within(limit, range, self.listed_below, history.test_range(range)).await?;
+        }
         self.listed_below = range.end;
         for _ in 0..blocks {
             let at = self.read_below;

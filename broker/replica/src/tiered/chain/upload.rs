@@ -176,7 +176,7 @@ impl ChainTask {
         loop {
             fault::point("tier.chain.put", partition.id).await;
             let stall = match partition.own_objects() {
-                Ok(objects) => objects.upload(run, built).await.err().map(Stall::Store),
+                Ok(objects) => partition.tiering().upload(objects, run, built).await.err().map(Stall::Store),
                 Err(stall) => Some(stall),
             };
             if let Some(Stall::Store(error)) = &stall {

@@ -40,20 +40,30 @@ enum Usable {
 pub async fn leave_out_lost(
     store: &Store,
     snapshot: &mut MetadataImage,
-    mut progress: impl FnMut(usize, usize),
+    progress: impl FnMut(usize, usize),
 ) -> Result<Checked, ObjectError> {
     let objects = Objects::new(store.clone(), || Rates { copy: i64::MAX, fetch: i64::MAX });
+    let _look = objects.look_at(snapshot).await.map_err(ObjectError::NotNow)?;
+    leave_out_lost_in(&objects, snapshot, progress).await
+}
+
+/// For a caller that asks further questions with the same look.
+pub async fn leave_out_lost_in(
+    objects: &Objects,
+    snapshot: &mut MetadataImage,
+    mut progress: impl FnMut(usize, usize),
+) -> Result<Checked, ObjectError> {
     let (point, mut losses, mut checked) = (snapshot.clone(), Losses::new(), 0);
     let logs = Vec::from_iter(point.all_saved().filter(|(_, log)| log.has_ranges()));
     let (pages, mut unchecked_offsets) = (pages_each(logs.len()), 0_i64);
     let (chained, all_chains): (Vec<_>, Vec<_>) =
         logs.iter().filter_map(|(id, _)| Some((*id, point.chain(*id)?))).unzip();
-    for (index, _) in chains::find_damage(&objects, &all_chains, chains::READING_TIME).await {
+    for (index, _) in chains::find_damage(objects, &all_chains, chains::READING_TIME).await {
         leave_out_chain(snapshot, chained[index]);
     }
     for some in logs.chunks(PARTITIONS_AT_ONCE) {
         let asked =
-            Vec::from_iter(some.iter().map(|(id, log)| usable(&objects, log, point.chain(*id), pages)));
+            Vec::from_iter(some.iter().map(|(id, log)| usable(objects, log, point.chain(*id), pages)));
         for (&(id, log), found) in some.iter().zip(join_all(asked).await) {
             let mut lost = Vec::<Range<Offset>>::new();
             match found? {

@@ -72,6 +72,7 @@ pub const TARGETS: &[TargetEntry] = &[
     TargetEntry { name: "access", make: || Box::new(access::SourceListings::default()) },
     TargetEntry { name: "acls", make: || Box::new(acls::PeerAcls) },
     TargetEntry { name: "object-block", make: || Box::new(object_store::CompressedBlocks) },
+    TargetEntry { name: "object-pack", make: || Box::new(object_store::PackIndexes) },
     TargetEntry { name: "object-trailer", make: || Box::new(object_store::Trailers) },
     TargetEntry { name: "object-texts", make: || Box::new(object_store::Texts) },
     TargetEntry { name: "restore-point", make: || Box::new(restore_point::RestorePoints) },

@@ -5,7 +5,9 @@ use std::sync::LazyLock;
 use broker_log::ProducerState;
 use broker_tier::format::{BuiltObject, FOOTER_BYTES, ObjectBuilder, Trailer, unpack};
 use broker_tier::owner_object::OwnerObject;
+use broker_tier::packs::format::{Draft, MOST_INDEX_BYTES, Member, PackName};
 use broker_tier::paths::{self, Place};
+use broker_tier::points::compression::{compress, decompress};
 use broker_tier::store::{Call, Refusal, StoreError};
 use common::config::remote_store::StoreUrl;
 use common::ids::{LeaderEpoch, MetadataOffset, Offset, OwnerId, RunId, Term};
@@ -99,6 +101,42 @@ impl Target for CompressedBlocks {
         if let Ok(batches) = unpack(&input.to_vec().into(), std::slice::from_ref(&block)) {
             trail.accept();
             assert_eq!(batches.len() as u64, block.batch_bytes(), "a block has the length of its trailer");
+        }
+        trail
+    }
+}
+
+/// The name of a pack, a line break, and the text of its index.
+pub struct PackIndexes;
+
+impl Target for PackIndexes {
+    fn seeds(&self) -> Vec<Vec<u8>> {
+        let (run, mut draft) = (Run { owner: owner(), number: RunId(71), term: Term(3) }, Draft::default());
+        for BuiltObject { mut object, parts, .. } in [sample(3), compressed_sample()] {
+            object.name.size_bytes = Some(object.size_bytes);
+            draft.push(Member { run: run.clone(), object, since_ms: 9, position: 0 }, parts.concat().into());
+        }
+        let (name, _, bytes) = draft.encode(&owner(), uuid::Uuid::nil()).expect("a pack");
+        let text = decompress(&bytes[..name.index_bytes as usize], &[], MOST_INDEX_BYTES).expect("an index");
+        vec![[format!("{name}\n").into_bytes(), text].concat()]
+    }
+
+    fn bound_bytes(&self, input: &[u8]) -> usize {
+        bound(MOST_INDEX_BYTES + (256 << 10), 64, input)
+    }
+
+    fn run(&mut self, input: &[u8]) -> Trail {
+        let (mut trail, text) = (Trail::default(), String::from_utf8_lossy(input));
+        let (first, text) = text.split_once('\n').unwrap_or_default();
+        let Some(name) = PackName::parse(first) else { return trail };
+        assert_eq!(name.to_string(), first, "each pack has one name");
+        let index = compress(text.as_bytes(), &[]).expect("a frame");
+        let name = PackName { crc: crc_fast::crc32_iscsi(&index), ..name };
+        if let Some(members) = trail.result(name.parse_index(&owner(), &index)) {
+            trail.accept();
+            trail.size(members.len());
+            let [first, last] = name.index_positions();
+            assert!(members.iter().all(|it| first.end <= it.position && it.positions().end <= last.start));
         }
         trail
     }

@@ -3,11 +3,12 @@
 //! A seed runs several small models. `partition` has the replicas of one log, `points` has whole clusters that share a
 //! bucket, and `compaction` has cleaners. `ranges.rs` is the metadata of a log in all of them.
 //! `moment` has the writer of the restore points, and `rebuild` a cluster that comes back from one.
-//! `chains` has the backup of a compacted log.
+//! `chains` has the backup of a compacted log, and `packs` the objects that the small uploads of a backup share.
 
 mod chains;
 mod compaction;
 mod moment;
+mod packs;
 mod partition;
 mod points;
 mod ranges;
@@ -286,6 +287,21 @@ mutations! {
     SweepTakesUnfinishedChain,
     /// rules.md#tier-chains: the sweep keeps the chains of all points
     SweepTakesReplacedChain,
+
+    /// rules.md#tier-packs: a pack goes only after its members were copied
+    RepackDeletesFirst,
+    /// rules.md#tier-packs: the members of an open run stay, also before their commit
+    RepackDropsUncommitted,
+    /// rules.md#tier-packs: a member that nothing needs is not copied
+    RepackCopiesAll,
+    /// rules.md#tier-packs: a merge does not cross the log start
+    MergeCrossesLogStart,
+    /// rules.md#tier-packs: a reader lists the packs before the run's folder
+    ReaderListsFolderFirst,
+    /// rules.md#tier-packs: only a listing from the run's start proves a gap
+    ResumedListingProvesGap,
+    /// rules.md#tier-packs: a reader that misses an object looks for its offsets anew
+    MovedObjectIsLost,
 }
 
 /// `partition` checks it for the steps of replicas, and `points` for sweeps.
@@ -338,7 +354,9 @@ impl Play {
 pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
     let mut play = Play { random: Random::new(seed), mutation, steps: 0, trace: trace.then(Vec::new) };
     let is_from = |first: Mutation| mutation.is_some_and(|mutation| mutation as usize >= first as usize);
-    let checked = if is_from(Mutation::ChainReadsLiveLog) {
+    let checked = if is_from(Mutation::RepackDeletesFirst) {
+        packs::play(&mut play)
+    } else if is_from(Mutation::ChainReadsLiveLog) {
         chains::play(&mut play)
     } else if is_from(Mutation::CleansLogWithRanges) {
         compaction::play(&mut play)
@@ -351,13 +369,21 @@ pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
     } else if mutation.is_some() {
         partition::play(&mut play)
     } else {
-        [partition::play, points::play, moment::play, rebuild::play, compaction::play, chains::play]
-            .iter()
-            .try_for_each(|model| {
-                // As with a mutation. Otherwise a seed could seem to catch one, although it fails anyway.
-                play.random = Random::new(seed);
-                model(&mut play)
-            })
+        [
+            partition::play,
+            points::play,
+            moment::play,
+            rebuild::play,
+            compaction::play,
+            chains::play,
+            packs::play,
+        ]
+        .iter()
+        .try_for_each(|model| {
+            // As with a mutation. Otherwise a seed could seem to catch one, although it fails anyway.
+            play.random = Random::new(seed);
+            model(&mut play)
+        })
     };
     let trace = play.trace.unwrap_or_default();
     Outcome { seed, steps: play.steps, simulated_ms: 0, violation: checked.err(), trace }

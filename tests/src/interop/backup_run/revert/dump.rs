@@ -28,6 +28,8 @@ pub async fn equals_kcat_and_names_damage(kafka: &Side) -> Result<()> {
     let machine = machine_for(kafka, TOPIC)?;
     kafka.client().create_topic(TOPIC, 2, 1, &[]).await?;
     kafka.write(TOPIC, 1, "second", 3).await?;
+    // The partitions must not share the pack that gets lost.
+    machine.once(DATA, PLAIN, 0).await?;
     let mut producer = Producer::start(kafka.client(), "dumper", Version::Two, 60_000).await?;
     for (index, codec) in [None, Gzip, Snappy, Lz4, Zstd].into_iter().enumerate() {
         let mut batch = BatchBuilder::new();
