@@ -2,10 +2,9 @@
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use cli_support::failure::Failure;
+use cli_support::output;
 use serde_json::json;
-
-use crate::failure::Failure;
-use crate::output;
 
 macro_rules! runbooks {
     ($($name:literal),* $(,)?) => {
@@ -23,6 +22,7 @@ const RUNBOOKS: &[(&str, &str)] = runbooks![
     "cluster-lost",
     "backup-fails",
     "backup-lost",
+    "backup-attacked",
     "partition-failed",
     "not-ready",
     "failover-waits",

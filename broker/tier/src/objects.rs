@@ -46,6 +46,7 @@ const MOST_LISTED: usize = 20_000;
 const LEAP_GROWTH: i64 = 64;
 /// As many as the store reads at once.
 const MOST_SCANNED_TRAILERS: usize = 96;
+pub(crate) const UNDECRYPTED: &str = "the store's key does not decrypt it";
 
 /// Bytes a second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +81,7 @@ impl ObjectError {
         let reason = match error {
             StoreError::Missing(_) => GONE,
             StoreError::TooShort(_) => "it has become shorter",
+            StoreError::Damaged { .. } => UNDECRYPTED,
             other => return ObjectError::NotNow(other),
         };
         ObjectError::Damaged { key: key.to_owned(), offsets: name.offsets(), reason }
@@ -285,6 +287,12 @@ impl Objects {
             };
             let positions = first.positions.start as usize..last.positions.end as usize;
             return blocks.iter().all(is_own).then(|| memory.hold(batches.slice(positions))).ok_or(error);
+        }
+        // As after a wrong CRC, the other blocks of the object are still of use.
+        if let Err(StoreError::Damaged { position, .. }) = bytes
+            && let Some(block) = blocks.iter().find(|block| block.stored.end > position)
+        {
+            return Err(ObjectError::Damaged { key, offsets: block.offsets.clone(), reason: UNDECRYPTED });
         }
         let bytes = bytes.map_err(|error| ObjectError::of_store(&key, name, error))?;
         Ok(memory.hold(batches_in(key, &bytes, blocks)?))

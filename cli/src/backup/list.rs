@@ -4,8 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_tier::moment::{Moment, is_saved};
 use broker_tier::points::reading::{ReadError, StoredPoint};
+use broker_tier::points::wipes::is_deleted_at_source;
 use broker_tier::reader::history::History as Log;
+use broker_tier::store::{Store, StoreError};
 use clap::Args;
+use cli_backup::points::failures::unread;
+use cli_backup::points::history::Point;
+use cli_backup::points::is_restorable;
+use cli_backup::points::judge::Incident;
+use cli_backup::points::reading::Judged;
+use cli_backup::restore::bucket::Bucket;
+use cli_backup::store::{Place, shown_places, time};
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::point_time::PointTime;
+use cli_support::terminal::Progress;
 use common::ids::TopicIdPartition;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
@@ -13,23 +26,10 @@ use common::words::{bytes, count, duration_ms, number, rfc3339, some_of, total};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
-use super::store::{Place, time};
-use crate::failure::Failure;
-use crate::output;
-use crate::point_time::PointTime;
-use crate::points::failures::unread;
-use crate::points::history::Point;
-use crate::points::judge::Incident;
-use crate::points::reading::Judged;
-use crate::points::{is_deleted_at_source, is_restorable};
-use crate::restore::bucket::Bucket;
-use crate::terminal::Progress;
-
-/// About so many points are spread over the table. Each costs a read of its metadata.
-const SPREAD_ROWS: usize = 10;
-const NEWEST_ROWS: usize = 3;
 const SHOWN_TOPICS: usize = 30;
 const PARTITIONS_AT_ONCE: usize = 96;
+/// To list so many objects takes about five minutes.
+const MOST_MEASURED: u64 = 2_000_000;
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -56,6 +56,35 @@ struct Topic {
     is_deleted: bool,
 }
 
+/// What the store really holds of this backup.
+#[derive(Default, serde::Serialize)]
+struct Usage {
+    bytes: u64,
+    objects: u64,
+    /// The day ends with the newest object, because only the store's clock dates the objects.
+    bytes_of_last_day: u64,
+    is_complete: bool,
+}
+
+impl Usage {
+    async fn of(store: &Store, cluster_id: &str) -> Result<Usage, StoreError> {
+        let (mut listing, mut usage) = (store.list(&format!("{cluster_id}/")), Usage::default());
+        let mut by_minute = BTreeMap::<i64, u64>::new();
+        while usage.objects < MOST_MEASURED
+            && let Some(page) = listing.next_page().await?
+        {
+            for entry in page.objects {
+                (usage.objects, usage.bytes) =
+                    (usage.objects + 1, usage.bytes.saturating_add(entry.size_bytes));
+                *by_minute.entry(entry.modified_ms / 60_000).or_default() += entry.size_bytes;
+            }
+        }
+        let since = by_minute.last_key_value().map_or(0, |(newest, _)| newest - 24 * 60 + 1);
+        let bytes_of_last_day = by_minute.range(since..).map(|(_, bytes)| bytes).sum();
+        Ok(Usage { bytes_of_last_day, is_complete: listing.is_over(), ..usage })
+    }
+}
+
 pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     let Arguments { place, point, at } = &arguments;
     let (bucket, Judged { newest, history, verdict }) = Box::pin(place.open(None)).await?;
@@ -70,6 +99,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     };
 
     let (shown, mut progress) = (shown_places(points, chosen, &incidents), Progress::begin());
+    let _look = bucket.objects.look_at(&newest.snapshot).await.map_err(unread)?;
     let (mut sizes, mut topics) = (BTreeMap::new(), Vec::new());
     for &at in &shown {
         progress.show(&format!("Measuring restore point {}.", points[at].id));
@@ -89,12 +119,22 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         }
     }
 
+    progress.show("Measuring the store.");
+    let usage =
+        Box::pin(Usage::of(bucket.objects.store(), &newest.name.owner.cluster_id)).await.map_err(unread)?;
     for (id, why) in &newest.skipped {
         println!("The newer restore point {id} cannot be read: {why}.");
     }
     print_points(points, &shown, &sizes, &incidents);
     println!("\nPoint {id} of {} has {}:", time(points[chosen].time_ms), count(topics.len(), "topic"));
     print_topics(&topics);
+    println!(
+        "\nThe sizes above are before compression. The store holds {}{} in {}, and got {} of that within a day.",
+        if usage.is_complete { "" } else { "more than " },
+        bytes(usage.bytes),
+        count(usage.objects, "object"),
+        bytes(usage.bytes_of_last_day),
+    );
     println!("\nTo restore it into Kafka, run:\n  {}", output::next(place.restore(&format!("--point {id}"))));
     println!("Restore points stay for {}.", duration_ms(verdict.window_ms));
     place.print_incidents(&Vec::from_iter(incidents.iter().filter(|it| !it.is_accepted)));
@@ -103,20 +143,11 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         "points": Value::from_iter(listed),
         "point": id,
         "window_ms": verdict.window_ms,
+    "store": usage,
         "topics": Value::from_iter(topics.iter().map(topic_value)),
         "incidents": Value::from_iter(incidents.iter().map(|incident| place.incident_value(incident))),
     }));
     Ok(())
-}
-
-/// The places in `points` that get a row.
-fn shown_places(points: &[Point], chosen: usize, incidents: &[Incident]) -> BTreeSet<usize> {
-    let (all, before_incidents) = (points.len(), BTreeSet::from_iter(incidents.iter().map(|it| it.point)));
-    let mut shown = BTreeSet::from_iter((0..all).step_by(all.div_ceil(SPREAD_ROWS).max(1)));
-    shown.extend((0..all.min(NEWEST_ROWS)).chain([chosen, all.saturating_sub(1)]));
-    shown.extend(points.iter().position(Point::is_complete));
-    shown.extend((0..all).filter(|at| before_incidents.contains(&points[*at].id)).take(SPREAD_ROWS));
-    shown
 }
 
 /// The inner error says why the point cannot be read.
@@ -248,17 +279,4 @@ fn topic_value(topic: &Topic) -> Value {
         "complete_until": topic.complete_ms.map(rfc3339),
         "deleted": topic.is_deleted,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::points::history::tests::history;
-
-    #[test]
-    fn of_hundreds_of_points_a_few_are_shown_and_the_one_before_a_deletion_is_among_them() {
-        let history = history(&[vec![None; 333], vec![Some(false); 531]].concat());
-        let shown = shown_places(&history.points, 500, &history.incidents());
-        assert!(shown.len() <= 15 && [0, 333, 500, 863].iter().all(|at| shown.contains(at)), "{shown:?}");
-    }
 }

@@ -14,7 +14,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use cli_support::arguments::rate;
+use cli_support::failure::{self, Failure};
+use cli_support::session::Session;
+use cli_support::target::ServerTarget;
+use cli_support::{dry_run, interrupt, output};
 use common::metadata::moves::DRAINED_BROKERS;
+use common::words;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -22,10 +28,6 @@ use self::moves::Edit;
 use self::plan::{Goal, Plan};
 use self::set_aside::SetAside;
 use self::survey::{Key, Survey};
-use crate::failure::{self, Failure};
-use crate::session::Session;
-use crate::target::ServerTarget;
-use crate::{dry_run, interrupt, output, words};
 
 const GOES_ON: &str =
     "The cluster finishes the moves that it has accepted. To go on, run the same command again";
@@ -79,13 +81,6 @@ pub struct Options {
     dry_run: bool,
     #[command(flatten)]
     target: ServerTarget,
-}
-
-pub fn rate(text: &str) -> Result<u64, String> {
-    let bytes = text.parse::<bytesize::ByteSize>().ok().map(|size| size.as_u64());
-    // A small b may stand for bits.
-    let bytes = bytes.filter(|bytes| (1..=i64::MAX.unsigned_abs()).contains(bytes) && !text.ends_with('b'));
-    bytes.ok_or_else(|| "give a number of bytes above 0, such as 500kB, 1.5MB or 50MiB".to_owned())
 }
 
 pub async fn run(command: BrokerCommand) -> Result<(), Failure> {
@@ -246,18 +241,4 @@ async fn carry_out(
         moves::end_throttle(session).await?;
     }
     moves::elect(session, &watched).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_rate_is_a_positive_number_with_an_optional_unit() {
-        assert_eq!(["7", "500kB", "50MB"].map(rate), [Ok(7), Ok(500_000), Ok(50_000_000)]);
-        assert_eq!(["1.5MB", "50MiB"].map(rate), [Ok(1_500_000), Ok(50 << 20)]);
-        for wrong in ["", "0", "-1", "MB", "1,5MB", "5Mb", "9999999999999GB"] {
-            assert!(rate(wrong).is_err(), "{wrong}");
-        }
-    }
 }

@@ -3,10 +3,10 @@
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
+use cli_support::failure::Failure;
+use cli_support::output;
+use common::words;
 use serde_json::{Value, json};
-
-use crate::failure::Failure;
-use crate::{output, words};
 
 /// The longest name of a step.
 const NAME_COLUMNS: usize = 30;
@@ -73,7 +73,7 @@ impl Report {
         for (command, purpose) in TO_TRY.into_iter().filter(|(command, _)| *command != own_command) {
             println!("  {command:<NAME_COLUMNS$}  {purpose}");
         }
-        println!("In docs/tutorial.md you set up a mirror yourself, fail over, and fail back.");
+        println!("In docs/start/tutorial.md you set up a mirror yourself, fail over, and fail back.");
         Ok(())
     }
 }

@@ -7,21 +7,21 @@ use std::path::{Path, PathBuf};
 
 use broker_tier::store::Store;
 use clap::Args;
+use cli_backup::embedded::{Ports, Setup};
+use cli_support::arguments::key_values;
+use cli_support::failure::Failure;
+use cli_support::point_time::PointTime;
+use cli_support::store_name::store_in;
+use cli_support::{interrupt, output};
 use common::config::remote_store::StoreConfig;
 use common::config::witness_store;
 use common::process::daemon::SHUTDOWN_DEADLINE;
 use common::process::properties_file;
 
-use crate::embedded::{Ports, Setup};
-use crate::failure::Failure;
-use crate::point_time::PointTime;
-use crate::storage::rebuild::store_in;
-use crate::topic::key_values;
-use crate::{interrupt, output};
-
 #[derive(Args)]
 #[command(after_help = examples!("kagami dev", "kagami dev --from broker.properties --port 19092 --directory data"))]
 #[command(mut_arg("at", |at| at.requires("from")))]
+#[command(mut_arg(cli_support::store_name::KeyFile::ID, |key| key.requires("from")))]
 pub struct DevCommand {
     /// Where to keep the data; removed afterwards when absent.
     #[arg(long, value_name = "DIRECTORY")]
@@ -42,6 +42,8 @@ pub struct DevCommand {
     /// a broker's properties file. May be repeated.
     #[arg(long, value_name = "STORE")]
     from: Vec<PathBuf>,
+    #[command(flatten)]
+    _key_file: cli_support::store_name::KeyFile,
     /// With --from, if several clusters have written to the bucket: the owner whose points count.
     #[arg(long, value_name = "ID", allow_hyphen_values = true, requires = "from")]
     owner: Option<String>,
@@ -61,7 +63,7 @@ pub async fn run(command: DevCommand) -> Result<(), Failure> {
         Some(directory) => directory.clone(),
         None => {
             temporary = tempfile::TempDir::with_prefix("kagami-dev-")
-                .map_err(|error| crate::embedded::unusable_directory(&std::env::temp_dir(), error))?;
+                .map_err(|error| cli_backup::embedded::unusable_directory(&std::env::temp_dir(), error))?;
             temporary.path().to_path_buf()
         }
     };

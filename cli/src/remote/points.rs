@@ -2,19 +2,19 @@
 //! comes last, where it stays on the screen below hundreds of points.
 
 use clap::Args;
+use cli_support::failure::Failure;
+use cli_support::output;
+use cli_support::session::Session;
+use cli_support::target::ServerTarget;
 use common::ids::OwnerId;
 use common::restore::points_value;
+use common::words::{count, duration_ms, flag, number};
 use protocol::restore::{
     DescribeRestorePointsRequest, DescribeRestorePointsResponse, DescribedMoment, DescribedPoint,
     TopicInPoint,
 };
 
 use super::{partitions, restore_command, silent, time, timeout_ms};
-use crate::failure::Failure;
-use crate::output;
-use crate::session::Session;
-use crate::target::ServerTarget;
-use crate::words::{count, duration_ms, flag, number};
 
 /// A row shows the offsets of each partition only for so many.
 const PARTITIONS_IN_A_ROW: usize = 4;
@@ -26,6 +26,7 @@ const OWN_CELLS: usize = 2;
     "kagami remote points --cluster berlin --topic orders",
     "kagami remote points --cluster berlin -o json",
 ))]
+#[cfg_attr(feature = "embedded", command(mut_arg(cli_support::store_name::KeyFile::ID, |key| key.requires("config"))))]
 pub struct Arguments {
     #[command(flatten)]
     target: ServerTarget,
@@ -36,6 +37,9 @@ pub struct Arguments {
     #[cfg(feature = "embedded")]
     #[arg(long, value_name = "STORE", conflicts_with_all = ["cluster", "bootstrap_server", "command_config"])]
     config: Vec<std::path::PathBuf>,
+    #[cfg(feature = "embedded")]
+    #[command(flatten)]
+    _key_file: cli_support::store_name::KeyFile,
 }
 
 pub async fn run(arguments: Arguments) -> Result<(), Failure> {

@@ -46,6 +46,8 @@ fn no_text_advises_what_deletes_the_only_copy() -> Result<()> {
         "mirror/src",
         "report/src",
         "cli/src",
+        "cli/backup/src",
+        "cli/support/src",
     ] {
         let mut sources = Vec::new();
         files(&root.join(program), "rs", &mut sources)?;
@@ -54,15 +56,13 @@ fn no_text_advises_what_deletes_the_only_copy() -> Result<()> {
         }
     }
     let pages = [
-        "run/cluster",
-        "run/brokers",
-        "run/controllers",
-        "run/disks",
-        "run/mirror/mirroring",
-        "run/failover/failover",
-        "run/failover/failback-kagami",
-        "run/failover/undo",
-        "reference/failover",
+        "two-sites/by-hand",
+        "two-sites/switch",
+        "cluster/nodes",
+        "standby/change-and-upgrade",
+        "outage/fail-over",
+        "outage/drill",
+        "outage/return-to-kafka",
     ];
     for page in pages.iter().map(|name| format!("docs/{name}.md")).chain(["README.md".to_owned()]) {
         let path = root.join(page);

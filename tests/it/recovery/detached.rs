@@ -1,13 +1,9 @@
 //! A clone and a detached copy leave production alone (ADR 123).
 
 use anyhow::{Result, ensure};
-use common::metadata::features::METADATA_FEATURE;
 use kagami_tests::bootstrap_listeners::await_open_at;
 use kagami_tests::sites::{BERLIN, PARIS};
 use kagami_tests::status::{await_status, await_sync, roles};
-use protocol::messages::UpdateFeaturesRequest;
-use protocol::messages::update_features_request::FeatureUpdateKey;
-use protocol::outcome::first_error;
 use serde_json::{Value, json};
 
 use super::Stage;

@@ -69,8 +69,8 @@ async fn ensure_exits(side: &mut Side, node: i32, peer: &str) -> Result<()> {
 async fn ensure_whole_at_floor(side: &mut Side, topic: &str) -> Result<()> {
     start(side).await?;
     assert_eq!(values(side, topic).await?[..2], ["a", "b"]);
-    let described = kagami(side, "quorum upgrade --dry-run").await?;
-    ensure!(described.contains(&format!("{METADATA_FEATURE}: {FLOOR_LEVEL} ")), "{described}");
+    let status = kagami(side, "status").await.unwrap_or_else(|unhealthy| format!("{unhealthy:#}"));
+    ensure!(status.contains(&format!("metadata level {FLOOR_LEVEL}")), "{status}");
     Ok(())
 }
 

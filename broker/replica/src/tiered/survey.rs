@@ -148,11 +148,10 @@ impl Lead {
             }
             None => Vec::new(),
         };
-        let starts = [tier.log_start].into_iter().chain(stretches.iter().map(|it| it.end));
-        let mut listed = starts.zip(stretches.iter().copied()).filter(|(_, it)| it.newest_ms < i64::MAX);
-        *oldest = listed
-            .find(|(_, it)| !may_go(it.newest_ms, remote_bytes))
-            .filter(|_| self.tiering().backup.is_some());
+        let kept =
+            stretches.iter().position(|it| it.newest_ms < i64::MAX && !may_go(it.newest_ms, remote_bytes));
+        let start_of = |place: usize| stretches[..place].last().map_or(tier.log_start, |before| before.end);
+        *oldest = kept.filter(|_| self.tiering().backup.is_some()).map(|it| (start_of(it), stretches[it]));
         let find = move || log.read().retention_start(&stretches, log.high_watermark(), now_ms);
         let start =
             on_disk(self.tiering(), find).await?.map_err(|error| Stall::Unreadable(error.to_string()))?;

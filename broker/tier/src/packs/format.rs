@@ -2,11 +2,12 @@
 //!
 //! The index is one zstd frame of text, with a line for each member. Each name has its size, which gives the positions.
 
+use std::cmp::Reverse;
 use std::fmt::{self, Write as _};
 use std::ops::Range;
 
 use bytes::Bytes;
-use common::ids::{RunId, Term};
+use common::ids::{Offset, RunId, Term};
 use common::metadata::tier::{Owner, Run};
 use crc_fast::crc32_iscsi;
 use uuid::Uuid;
@@ -46,8 +47,8 @@ impl Member {
     }
 
     /// Of two members that begin together, the longer one comes first.
-    pub(super) fn order(&self) -> impl Ord + '_ {
-        (&self.run, self.object.name.first, std::cmp::Reverse(self.object.name.end))
+    pub(super) fn order(&self) -> (&Run, Offset, Reverse<Offset>) {
+        (&self.run, self.object.name.first, Reverse(self.object.name.end))
     }
 }
 

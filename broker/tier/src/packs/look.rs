@@ -37,7 +37,8 @@ pub struct Look {
 impl Look {
     pub(crate) async fn at(packs: &Packs, point: &MetadataImage) -> Result<Look, StoreError> {
         let mut look = Look::default();
-        for range in point.all_saved().flat_map(|(_, log)| &log.ranges) {
+        let ranges = Vec::from_iter(point.all_saved().flat_map(|(_, log)| &log.ranges));
+        for range in ranges {
             let (end, _) = look.runs.entry(range.run.clone()).or_insert((range.end, None));
             *end = range.end.max(*end);
             if !look.packs.contains_key(&range.run.owner) {
@@ -45,9 +46,10 @@ impl Look {
             }
         }
         // The runs of other clusters are long, and have a budget of their own (ADR 140).
-        let mut mirrors =
-            point.mirrors.keys().filter_map(|name| point.config(ConfigResourceType::Mirror, name));
-        if !packs.has_seen() && !mirrors.any(|configs| purpose::is_backup(configs)) {
+        let configs = |name: &str| point.config(ConfigResourceType::Mirror, name);
+        if !packs.has_seen()
+            && !point.mirrors.keys().any(|name| configs(name).is_some_and(|it| purpose::is_backup(it)))
+        {
             return Ok(look);
         }
         packs.room_bytes.store(WHOLE_PACKS_BYTES, SeqCst);

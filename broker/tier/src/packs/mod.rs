@@ -39,7 +39,7 @@ const READS_BEFORE_WHOLE: u64 = 16;
 
 /// Whether the store has answered that the object is lost or damaged.
 fn is_loss(error: &StoreError) -> bool {
-    !error.is_passing() && !error.needs_operator()
+    matches!(error, StoreError::Missing(_) | StoreError::TooShort(_) | StoreError::Damaged { .. })
 }
 
 pub(crate) struct Pack {
@@ -150,7 +150,8 @@ impl Packs {
     }
 
     async fn list_once(&self, owner: &Owner, before: &View) -> Result<View, StoreError> {
-        let (folder, mut packs, mut unread) = (packs_folder(owner), Vec::new(), Vec::new());
+        let (folder, mut packs, mut unread) =
+            (packs_folder(owner), Vec::new(), Vec::<(PackName, Entry)>::new());
         let mut listing = self.store.list(&folder);
         while let Some(page) = next_page(&mut listing).await? {
             for entry in page.objects {

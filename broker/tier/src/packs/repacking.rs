@@ -56,7 +56,7 @@ impl Repacking<'_> {
     pub async fn run(&self, packs: &Packs, deleted: &mut Deleted) -> Result<(), SweepError> {
         let view = packs.list(self.owner).await?;
         let is_empty = |pack: &&Pack| pack.members.iter().all(|it| self.is_dropped(it));
-        let (empty, used): (Vec<_>, Vec<_>) = view.0.values().map(|pack| &**pack).partition(is_empty);
+        let (empty, used): (Vec<&Pack>, _) = view.0.values().map(|pack| &**pack).partition(is_empty);
         // This needs no room in the store.
         self.delete(packs, &empty, &BTreeSet::new(), deleted).await?;
         let all = used.iter().flat_map(|pack| pack.members.iter().map(move |member| (*pack, member)));

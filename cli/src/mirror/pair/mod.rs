@@ -1,4 +1,4 @@
-//! The two clusters of a switchover, and the requests to them. `switchover`, `level2` and `round_trip` share this.
+//! The two clusters of a switchover, and the requests to them. `switchover` and `round_trip` share this.
 //!
 //! A switchover swaps a mirror's source and its copy in five steps: (1) check, (2) *fence* the source, so that it
 //! refuses writes, (3) let the copy catch up, (4) make the fence permanent and *release* the copy, so that it accepts
@@ -14,9 +14,18 @@ pub mod way_back;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cli_support::admin::configs::configs_of;
+use cli_support::admin::history::Command;
+use cli_support::admin::metadata::{address_of, brokers, cluster_id, listing};
+use cli_support::admin::text;
+use cli_support::failure::{Failure, and};
+use cli_support::mirror::choice::list_mirrors;
+use cli_support::output;
+use cli_support::session::Session;
 use common::process::concurrent::join_all;
+use common::words;
 use kagami_mirror::operation::switchover::checks::has_round_of_offsets;
-use kagami_mirror::operation::switchover::{Ends, MOVE_CLIENTS_MS, Side, named, peer_name};
+use kagami_mirror::operation::switchover::{Ends, Side, named, peer_name};
 use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding, TopicToFence};
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::operations::PartitionLoss;
@@ -28,15 +37,6 @@ use protocol::{ApiKey, ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep};
 
 pub use self::arguments::SwitchoverArguments;
-use crate::admin::configs::configs_of;
-use crate::admin::history::Command;
-use crate::admin::metadata::{address_of, brokers, cluster_id, listing};
-use crate::admin::text;
-use crate::failure::Failure;
-pub use crate::failure::and;
-use crate::mirror::choice::list_mirrors;
-use crate::session::Session;
-use crate::{output, words};
 
 const BROKER_PATIENCE: Duration = Duration::from_secs(3);
 /// For a cluster that is probably lost, while the clients wait.
@@ -50,8 +50,6 @@ pub struct Pair {
     pub copy_id: StrBytes,
     pub mirror: String,
     pub command: Command,
-    /// The newest number in the history of the source before the first change. For step 5.
-    pub source_history_seen: i64,
     /// Step 1 has warned that these topics stay at the source.
     pub known_to_stay: BTreeSet<String>,
     /// The source copies these topics from the copy already, so they neither move nor stay.
@@ -123,7 +121,6 @@ impl Pair {
             copy_id,
             mirror,
             command,
-            source_history_seen: -1,
             known_to_stay,
             copied_back: BTreeSet::new(),
             acl_warning: None,
@@ -156,10 +153,6 @@ impl Pair {
     pub fn failback(&self) -> String {
         let (flags, from) = (self.source.site().flags(), self.copy.site().as_from());
         output::next(format!("kagami mirror failback {flags} {from} --dry-run"))
-    }
-
-    pub fn move_clients_ms(&self) -> i64 {
-        if self.arguments.move_clients { MOVE_CLIENTS_MS } else { 0 }
     }
 
     pub fn go_on_for(&mut self, time: Duration) {
@@ -224,13 +217,13 @@ impl Pair {
         Ok(self.alter(side, AlterFenceRequest { topics, ..Default::default() }).await?)
     }
 
-    /// As `look`. `None`: the source cannot have fences.
+    /// As `look`. `None`: the source is Apache Kafka, which has no fences. A refusal can hide one.
     pub async fn look_at_any_source(
         &mut self,
         topics: Vec<TopicToFence>,
     ) -> Result<Option<Vec<TopicStanding>>, Failure> {
         let answer = self.send(Side::Source, AlterFenceRequest { topics, ..Default::default() }).await;
-        if cannot_have_fences(&answer, self.source.lacks(ApiKey::AlterFence)) {
+        if answer.is_err() && self.source.lacks(ApiKey::AlterFence) {
             return Ok(None);
         }
         Ok(Some(self.accepted(Side::Source, answer?)?))
@@ -279,14 +272,6 @@ impl Pair {
             Failure::check(session.site().name(), answer.error_code, answer.error_message.as_deref())?;
         }
         Ok(answers)
-    }
-}
-
-/// Apache Kafka lacks the API, and metadata level 1 refuses it. Each other refusal, such as a denial, can hide a fence.
-fn cannot_have_fences(answer: &Result<AlterFenceResponse, Failure>, lacks_api: bool) -> bool {
-    match answer {
-        Ok(response) => response.error_code == ErrorCode::UnsupportedVersion.code(),
-        Err(_) => lacks_api,
     }
 }
 
@@ -362,22 +347,5 @@ mod tests {
     fn a_fence_gets_as_many_whole_addresses_as_it_can_hold() {
         assert_eq!(peer_name("a:1,b:2").as_str(), "a:1,b:2");
         assert_eq!(peer_name(&["berlin:9092"; 200].join(",")).as_str(), ["berlin:9092"; 83].join(","));
-    }
-
-    #[test]
-    fn a_denial_is_no_sign_of_a_source_without_fences() {
-        let response =
-            |code: ErrorCode| Ok(AlterFenceResponse { error_code: code.code(), ..Default::default() });
-        for (answer, lacks_api, expected) in [
-            (Err(Failure::refused("no such API")), true, true),
-            (response(ErrorCode::UnsupportedVersion), false, true),
-            (response(ErrorCode::None), false, false),
-            (response(ErrorCode::MirrorAuthorizationFailed), false, false),
-            (response(ErrorCode::TopicAuthorizationFailed), false, false),
-            (Err(Failure::refused("wrong password")), false, false),
-            (Err(Failure::timed_out("no answer")), false, false),
-        ] {
-            assert_eq!(cannot_have_fences(&answer, lacks_api), expected, "{answer:?}");
-        }
     }
 }

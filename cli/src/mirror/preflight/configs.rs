@@ -4,30 +4,30 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cli_support::admin::configs::configs_of;
+use cli_support::admin::text;
+use cli_support::admin::topic_configs::TOPIC_RESOURCE;
+use cli_support::failure::Failure;
+use cli_support::session::Session;
+use cli_support::terminal;
 use common::config::mirror::{TopicPropertiesExclude, own_retention};
 use common::config::topic::copying::DescribedTopic;
+use kagami_mirror::operation::following::EXCLUDE;
 use kagami_mirror::operation::switchover::checks::differing_key;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::mirror::alter_fence::TopicStanding;
 use tokio::time::Instant;
 
-use crate::admin::configs::configs_of;
-use crate::admin::text;
-use crate::failure::Failure;
-use crate::mirror::exclusion::{EXCLUDE, excluded};
+use crate::mirror::exclusion::excluded;
 use crate::mirror::pair::{Pair, pause_since, topic_names};
-use crate::session::Session;
-use crate::terminal;
-use crate::topic::TOPIC_RESOURCE;
 
 /// An answer has all keys of each topic.
 const TOPICS_IN_A_REQUEST: usize = 1_000;
 /// The wait ends so long before the time limit. Otherwise a request would fail, and would not name the config.
 pub const LAST_LOOK: Duration = Duration::from_secs(1);
 
-#[derive(Clone)]
-pub struct Comparison {
+struct Comparison {
     excluded: TopicPropertiesExclude,
     own_retention_topics: String,
     /// The topics that have not been equal yet.
@@ -35,7 +35,7 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    pub async fn new(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Comparison, Failure> {
+    async fn new(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Comparison, Failure> {
         let mut stored = configs_of(&mut pair.copy, &pair.mirror).await?.unwrap_or_default();
         Ok(Comparison {
             excluded: excluded(stored.remove(EXCLUDE).flatten())?,
@@ -45,7 +45,7 @@ impl Comparison {
     }
 
     /// Says what the copy still lacks. `None`: nothing.
-    pub async fn hindrance(&mut self, pair: &mut Pair) -> Result<Option<String>, Failure> {
+    async fn hindrance(&mut self, pair: &mut Pair) -> Result<Option<String>, Failure> {
         let (there, here) = tokio::try_join!(
             Box::pin(described(&mut pair.source, &self.open)),
             Box::pin(described(&mut pair.copy, &self.open))

@@ -13,8 +13,20 @@ pub mod verb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cli_support::admin::configs::{alter_mirror, wire_configs};
+use cli_support::admin::gather::{MirrorLook, copied_by, look_at};
+use cli_support::admin::history::Command;
+use cli_support::admin::operation::{Operation, Watched, await_undo};
+use cli_support::admin::text;
+use cli_support::admin::wait::{OnProgress, Standing, Wanted, watch};
+use cli_support::failure::{Failure, and};
+use cli_support::mirror::selection::Selection;
+use cli_support::session::Session;
+use common::words;
 use kagami_mirror::operation::dry_run::Preview;
 use kagami_mirror::sides::direction::Force;
+use kagami_mirror::topics::partitions::DescribedPartition;
+use protocol::mirror::PreviewMirrorOperationRequest as Request;
 use protocol::mirror::cut_detail::{NO_CUTS, PREPARING_CUTS};
 use protocol::mirror::operations::{Kind, OperationConsent};
 use protocol::mirror::plan_mirror::PlannedTopic;
@@ -24,23 +36,12 @@ use uuid::Uuid;
 use self::obstacles::Obstacles;
 use super::cuts::Cuts;
 use super::older::OlderConsent;
-use super::preview::{self, Request};
+use super::preview;
 use super::reverse::Filters;
-use super::selection::Selection;
-use crate::admin::configs::{alter_mirror, wire_configs};
-use crate::admin::gather::{DescribedPartition, MirrorLook, copied_by, look_at};
-use crate::admin::history::Command;
-use crate::admin::operation::{Operation, Watched, await_undo, stores_operations};
-use crate::admin::text;
-use crate::admin::wait::{OnProgress, Standing, Wanted, watch};
-use crate::failure::{Failure, and};
-use crate::session::Session;
-use crate::words;
 
 /// Which records the leaders may cut.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MayCut {
-    Nothing,
     SinceTheFailover,
     WhatTheSourceLacks,
 }
@@ -87,7 +88,7 @@ impl NewSource {
         }
         operation.is_all = true;
         operation.request.options.source_cluster_id = text(&self.cluster_id);
-        Box::pin(operation.start_stored(session)).await.map(drop).map_err(|failure| match failure {
+        Box::pin(operation.start(session)).await.map(drop).map_err(|failure| match failure {
             Failure::Refused(_) => and(failure, state),
             other => other,
         })?;
@@ -180,7 +181,6 @@ impl Rejoin {
 
     fn kind(&self) -> Kind {
         match self.may_cut {
-            MayCut::Nothing => Kind::Add,
             MayCut::SinceTheFailover => Kind::Undo,
             MayCut::WhatTheSourceLacks if self.new_source.is_some() => Kind::ChangeSource,
             MayCut::WhatTheSourceLacks => Kind::Failback,
@@ -189,7 +189,7 @@ impl Rejoin {
 
     fn consent(&self) -> OperationConsent {
         OperationConsent {
-            delete_local_records: self.may_cut != MayCut::Nothing,
+            delete_local_records: true,
             no_salvage: self.no_salvage,
             delete_older_records: self.older.delete_older_records,
             ..Default::default()
@@ -211,10 +211,7 @@ impl Rejoin {
 
     /// If one partition would not be copied afterwards, the whole command is refused.
     async fn preview(&self, session: &mut Session) -> Result<Preview, Failure> {
-        let mut preview = preview::settled(session, &self.preview_request()).await?;
-        if self.may_cut == MayCut::Nothing {
-            preview.refuse_waits();
-        }
+        let preview = preview::settled(session, &self.preview_request()).await?;
         let site = session.site();
         if self.new_source.is_some() {
             preview::require_none(&self.preview_request(), preview.hindrances(), &site.access())?;
@@ -253,15 +250,12 @@ impl Rejoin {
         let mut operation = Operation::new(kind, &self.mirror, command.note()).of_topics(topics);
         (operation.shown, operation.request.options.force) = (self.shown, self.force.code());
         operation.request.consent = consent;
-        match (self.new_source, self.may_cut) {
-            (Some(new_source), _) => Box::pin(new_source.follow(session, operation)).await?,
-            // The last step of a switchover is no operation of its own.
-            (_, MayCut::Nothing) => operation.send_as_older_request(session).await?,
-            _ => operation.start(session).await?,
+        match self.new_source {
+            Some(new_source) => Box::pin(new_source.follow(session, operation)).await?,
+            None => drop(operation.start(session).await?),
         }
         // The operation takes the arriving topics, unless the patterns of a new mirror were faster.
         if kind == Kind::Failback
-            && stores_operations(session).await?
             && let Ok(started) = Box::pin(Watched::of(session, command.note().id)).await
         {
             let mut topics = BTreeSet::from_iter(self.topics.into_iter().chain(started.topics()));
@@ -313,21 +307,6 @@ pub async fn end_drill(
         return Ok(DrillEnd { back: None, stuck });
     }
     Ok(DrillEnd { back: Some(rejoin.carry_out(session, command, &mut |_| {}).await?), stuck })
-}
-
-/// Makes the topics copies in a mirror that exists, without a question.
-pub async fn fail_back(
-    session: &mut Session,
-    mirror: &str,
-    topics: &[String],
-    older: OlderConsent,
-    no_salvage: bool,
-    command: &Command,
-    progress: OnProgress<'_>,
-) -> Result<Rejoined, Failure> {
-    let rejoin = Rejoin { older, no_salvage, ..Rejoin::new(mirror, topics.to_vec(), MayCut::Nothing) };
-    rejoin.preview(session).await?;
-    rejoin.carry_out(session, command, progress).await
 }
 
 #[cfg(test)]

@@ -116,6 +116,7 @@ impl Operator {
         let line = line
             .replace("--max-age 15m", "--max-age 10s")
             .replace("--for 15m", "--for 1s")
+            .replace(" STORE", " /etc/kagami/broker.properties")
             .replace("berlin-1.example.org", cluster.host());
         let paths = [
             ("/etc/kagami/controller.properties", cluster.properties(node).to_owned()),
@@ -246,6 +247,11 @@ async fn the_runbook_continues_the_earlier_backup_of_a_machine_that_was_set_up_a
 #[tokio::test]
 async fn the_runbook_of_a_backup_that_has_stopped_makes_its_check_pass() -> Result<()> {
     Operator::start(ClusterSpec::new(1, 1)).await?.follow("backup-fails").await
+}
+
+#[tokio::test]
+async fn the_runbook_of_an_attacked_backup_verifies_an_earlier_state_and_begins_anew() -> Result<()> {
+    Operator::start(ClusterSpec::new(1, 1)).await?.follow("backup-attacked").await
 }
 
 #[tokio::test]
