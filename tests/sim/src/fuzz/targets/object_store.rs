@@ -135,7 +135,7 @@ impl Target for PackIndexes {
         assert_eq!(name.to_string(), first, "each pack has one name");
         let index = compress(text.as_bytes(), &[]).expect("a frame");
         let name = PackName { crc: crc_fast::crc32_iscsi(&index), ..name };
-        if let Some(members) = trail.result(name.parse_index(&owner(), &index)) {
+        if let Ok(members) = name.parse_index(&owner(), &index) {
             trail.accept();
             trail.size(members.len());
             let [first, last] = name.index_positions();
