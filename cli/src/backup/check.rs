@@ -132,7 +132,8 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     interrupt::last_line("interrupted. The check has not finished, and has changed nothing".to_owned());
     // A long read must not make the point look older than it was at the start.
     let now_ms = SystemClock::new().now_ms();
-    let (bucket, judged) = Box::pin(place.open(arguments.throttle)).await?;
+    let (mut bucket, judged) = Box::pin(place.open(arguments.throttle)).await?;
+    bucket.finds_ages = false;
     let Judged { newest, history, verdict } = &judged;
     let mut backup = Box::pin(read_all_topics(&bucket, &judged, now_ms)).await?;
     if arguments.read_data {

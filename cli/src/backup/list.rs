@@ -6,6 +6,7 @@ use broker_tier::moment::{Moment, is_saved};
 use broker_tier::points::reading::{ReadError, StoredPoint};
 use broker_tier::points::wipes::is_deleted_at_source;
 use broker_tier::reader::history::History as Log;
+use broker_tier::store::{Store, StoreError};
 use clap::Args;
 use cli_backup::points::failures::unread;
 use cli_backup::points::history::Point;
@@ -27,6 +28,8 @@ use serde_json::{Value, json};
 
 const SHOWN_TOPICS: usize = 30;
 const PARTITIONS_AT_ONCE: usize = 96;
+/// To list so many objects takes about five minutes.
+const MOST_MEASURED: u64 = 2_000_000;
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -53,6 +56,35 @@ struct Topic {
     is_deleted: bool,
 }
 
+/// What the store really holds of this backup.
+#[derive(Default, serde::Serialize)]
+struct Usage {
+    bytes: u64,
+    objects: u64,
+    /// The day ends with the newest object, because only the store's clock dates the objects.
+    bytes_of_last_day: u64,
+    is_complete: bool,
+}
+
+impl Usage {
+    async fn of(store: &Store, cluster_id: &str) -> Result<Usage, StoreError> {
+        let (mut listing, mut usage) = (store.list(&format!("{cluster_id}/")), Usage::default());
+        let mut by_minute = BTreeMap::<i64, u64>::new();
+        while usage.objects < MOST_MEASURED
+            && let Some(page) = listing.next_page().await?
+        {
+            for entry in page.objects {
+                (usage.objects, usage.bytes) =
+                    (usage.objects + 1, usage.bytes.saturating_add(entry.size_bytes));
+                *by_minute.entry(entry.modified_ms / 60_000).or_default() += entry.size_bytes;
+            }
+        }
+        let since = by_minute.last_key_value().map_or(0, |(newest, _)| newest - 24 * 60 + 1);
+        let bytes_of_last_day = by_minute.range(since..).map(|(_, bytes)| bytes).sum();
+        Ok(Usage { bytes_of_last_day, is_complete: listing.is_over(), ..usage })
+    }
+}
+
 pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     let Arguments { place, point, at } = &arguments;
     let (bucket, Judged { newest, history, verdict }) = Box::pin(place.open(None)).await?;
@@ -67,6 +99,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     };
 
     let (shown, mut progress) = (shown_places(points, chosen, &incidents), Progress::begin());
+    let _look = bucket.objects.look_at(&newest.snapshot).await.map_err(unread)?;
     let (mut sizes, mut topics) = (BTreeMap::new(), Vec::new());
     for &at in &shown {
         progress.show(&format!("Measuring restore point {}.", points[at].id));
@@ -86,12 +119,22 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         }
     }
 
+    progress.show("Measuring the store.");
+    let usage =
+        Box::pin(Usage::of(bucket.objects.store(), &newest.name.owner.cluster_id)).await.map_err(unread)?;
     for (id, why) in &newest.skipped {
         println!("The newer restore point {id} cannot be read: {why}.");
     }
     print_points(points, &shown, &sizes, &incidents);
     println!("\nPoint {id} of {} has {}:", time(points[chosen].time_ms), count(topics.len(), "topic"));
     print_topics(&topics);
+    println!(
+        "\nThe sizes above are before compression. The store holds {}{} in {}, and got {} of that within a day.",
+        if usage.is_complete { "" } else { "more than " },
+        bytes(usage.bytes),
+        count(usage.objects, "object"),
+        bytes(usage.bytes_of_last_day),
+    );
     println!("\nTo restore it into Kafka, run:\n  {}", output::next(place.restore(&format!("--point {id}"))));
     println!("Restore points stay for {}.", duration_ms(verdict.window_ms));
     place.print_incidents(&Vec::from_iter(incidents.iter().filter(|it| !it.is_accepted)));
@@ -100,6 +143,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         "points": Value::from_iter(listed),
         "point": id,
         "window_ms": verdict.window_ms,
+    "store": usage,
         "topics": Value::from_iter(topics.iter().map(topic_value)),
         "incidents": Value::from_iter(incidents.iter().map(|incident| place.incident_value(incident))),
     }));

@@ -444,6 +444,7 @@ async fn a_switchover_names_the_way_for_a_late_topic_and_for_a_deleted_mirror() 
     assert_ends(&outcome, 0, "stay at paris: local.");
 
     leave_fence_at_paris(&mut stage, "late", &CHANGES).await?;
+    stage.berlin.await_partitions(DR, "late", 1, Wanted::Writable).await?;
     stage.berlin.write("late", 0, batch(&["taken over"])).await?;
     assert_ends(&stage.sites.run(&stopped).await?, 1, "paris is read-only already");
     stage.sites.kagami("mirror delete --cluster berlin").await?;

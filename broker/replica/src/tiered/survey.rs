@@ -33,6 +33,8 @@ struct Surveyed {
     open_gap: Option<Offset>,
     /// The log start from which the log has got the epochs.
     epochs_from: Option<Offset>,
+    /// In a backup: the first object that the last pass of retention has kept, and where it begins.
+    oldest: Option<(Offset, Stretch)>,
 }
 
 impl Lead {
@@ -109,7 +111,9 @@ impl Lead {
         if is_retention_due {
             self.update(|leading| (leading.is_retention_due, leading.applies_retention) = (false, true));
             // A size that is too low only makes the retention keep more.
-            let applied = self.apply_retention(objects, &tier, log, inventory.listed_bytes()).await;
+            let applied = self
+                .apply_retention(objects, &tier, log, inventory.listed_bytes(), &mut surveyed.oldest)
+                .await;
             self.update(|leading| leading.applies_retention = false);
             applied?;
         }
@@ -122,6 +126,7 @@ impl Lead {
         tier: &PartitionTier,
         log: Arc<SharedLog>,
         remote_bytes: u64,
+        oldest: &mut Option<(Offset, Stretch)>,
     ) -> Result<(), Stall> {
         let retention = Retention::of(log.read().config());
         let local_bytes = log.read().size_bytes();
@@ -133,6 +138,13 @@ impl Lead {
         let may_go = |newest_ms: i64, newer_remote_bytes: u64| {
             newest_ms < 0 || !retention.keeps(newest_ms, newer_remote_bytes + local_bytes, now_ms)
         };
+        // The cache cannot keep the pieces of thousands of logs, and a pass that removes nothing must not list them.
+        let stays = |(start, first): &(Offset, Stretch)| {
+            *start == tier.log_start && first.end <= tier.remote_end && !may_go(first.newest_ms, remote_bytes)
+        };
+        if oldest.as_ref().is_some_and(stays) {
+            return Ok(());
+        }
         let stretches = match objects {
             Some(objects) => {
                 let counts_age = retention.oldest_kept_ms(now_ms).is_some();
@@ -140,6 +152,10 @@ impl Lead {
             }
             None => Vec::new(),
         };
+        let kept =
+            stretches.iter().position(|it| it.newest_ms < i64::MAX && !may_go(it.newest_ms, remote_bytes));
+        let start_of = |place: usize| stretches[..place].last().map_or(tier.log_start, |before| before.end);
+        *oldest = kept.filter(|_| self.tiering().backup.is_some()).map(|it| (start_of(it), stretches[it]));
         let find = move || log.read().retention_start(&stretches, log.high_watermark(), now_ms);
         let start =
             on_disk(self.tiering(), find).await?.map_err(|error| Stall::Unreadable(error.to_string()))?;

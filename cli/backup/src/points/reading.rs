@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use broker_tier::points::folders::whole_catalog;
 use broker_tier::points::held;
-use broker_tier::points::reading::{ReadError, StoredPoint, summary};
+use broker_tier::points::reading::{ReadError, StoredPoint, summary_bytes, summary_within};
 use broker_tier::points::rebuild::losses::{Losses, leave_out_lost};
 use broker_tier::points::rebuild::{FoundPoint, find};
 use broker_tier::store::Store;
@@ -152,8 +152,10 @@ async fn read_history(store: &Store, newest: &FoundPoint) -> Result<History, Fai
     let (mut history, ids) =
         (History::new(newest.id, &newest.summary, &newest.snapshot), catalog.derived_ids(None));
     history.add(newest.id, newest.name.clone(), &newest.summary);
-    let reads =
-        points.iter().map(|&(name, stored_ms)| async move { (name, *stored_ms, summary(store, name).await) });
+    let bytes = summary_bytes(store, &newest.name).await;
+    let reads = points.iter().map(|&(name, stored_ms)| async move {
+        (name, *stored_ms, summary_within(store, name, bytes).await)
+    });
     let (mut reads, mut progress) =
         (stream::iter(reads.map(Box::pin)).buffered(POINTS_AT_ONCE), Progress::begin());
     while let Some((name, stored_ms, read)) = reads.next().await {

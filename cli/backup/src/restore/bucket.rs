@@ -17,6 +17,8 @@ use crate::points::failures::{BucketError, unread, unusable};
 pub struct Bucket {
     pub objects: Objects,
     pub window_ms: i64,
+    /// Whether `measure` finds the ages too, which costs two reads for each log.
+    pub finds_ages: bool,
 }
 
 impl Bucket {
@@ -29,7 +31,11 @@ impl Bucket {
         let store = cli_support::store_name::open(&store_in(files, argument)?).map_err(unusable)?;
         let window_ms = window_in(files);
         let fetch = throttle.and_then(|rate| i64::try_from(rate).ok()).unwrap_or(i64::MAX);
-        Ok(Bucket { objects: Objects::new(store, move || Rates { copy: i64::MAX, fetch }), window_ms })
+        Ok(Bucket {
+            objects: Objects::new(store, move || Rates { copy: i64::MAX, fetch }),
+            window_ms,
+            finds_ages: true,
+        })
     }
 
     pub async fn measure(
@@ -41,7 +47,9 @@ impl Bucket {
     ) -> Result<(), Failure> {
         let history = History { objects: &self.objects, tier: &log.tier };
         log.size_bytes = history.size_bytes(log.tier.log_start..log.tier.remote_end).await.map_err(unread)?;
-        log.ages = self.ages(log, configs, now_ms).await?;
+        if self.finds_ages {
+            log.ages = self.ages(log, configs, now_ms).await?;
+        }
         Ok(())
     }
 

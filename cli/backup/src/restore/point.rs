@@ -7,7 +7,7 @@ use broker_tier::moment::is_saved;
 use broker_tier::points::ends::{WantedEnd, survey};
 use broker_tier::points::older::Search;
 use broker_tier::points::rebuild::defaults::{self, SavedDefaults};
-use broker_tier::points::rebuild::losses::{Losses, leave_out_lost};
+use broker_tier::points::rebuild::losses::{Losses, leave_out_lost_in};
 use broker_tier::points::rebuild::{FoundPoint, whole_point};
 use broker_tier::points::wipes::is_deleted_at_source;
 use cli_support::failure::Failure;
@@ -152,7 +152,8 @@ impl Bucket {
         let ids = BTreeSet::from_iter(chosen.iter().map(|topic| topic.id));
         let mut usable = whole_point::only(&found.snapshot, |id| ids.contains(&id.topic_id));
         let mut progress = Progress::begin();
-        let checking = leave_out_lost(store, &mut usable, |checked, all| {
+        let _look = self.objects.look_at(&usable).await.map_err(unread)?;
+        let checking = leave_out_lost_in(&self.objects, &mut usable, |checked, all| {
             progress.show(&format!(
                 "Checked the objects of {} of {}.",
                 number(checked),
