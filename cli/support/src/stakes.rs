@@ -75,8 +75,8 @@ impl<T: AtStake> AtStake for Option<T> {
 /// Of topics that become copies.
 impl AtStake for Preview {
     fn stakes(&self) -> Stakes {
-        let mut stakes = Stakes::default();
-        stakes.planned = Losses::of_addition(&self.plan, LossKind::Local);
+        let mut stakes =
+            Stakes { planned: Losses::of_addition(&self.plan, LossKind::Local), ..Stakes::default() };
         for topic in &self.plan {
             let name = topic.name.as_str();
             stakes.fact(format!("topic {name} now has the id {}", TopicId(topic.topic_id)));

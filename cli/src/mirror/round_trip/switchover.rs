@@ -260,7 +260,7 @@ impl Switchover {
     }
 
     async fn show_steps(&mut self, watched: &Watched) {
-        let preview = preview_of(&watched, &self.kagami);
+        let preview = preview_of(watched, &self.kagami);
         while !self.moves_nothing(watched) && self.steps_done < steps_done(self.kind, &watched.told.progress)
         {
             self.steps_done += 1;
@@ -339,7 +339,7 @@ impl Switchover {
             "Start the consumers at {kafka}. Restart each that still runs, because its position is not \
              valid at {kafka}."
         );
-        if let left @ 1.. = preview_of(&watched, &self.kagami).not_carried_over() {
+        if let left @ 1.. = preview_of(watched, &self.kagami).not_carried_over() {
             println!(
                 "Not carried over to {kafka}: {}. The notes above have the commands. {} copies {kafka} again, so \
                  records, groups and ACLs that {kafka} has kept can come back.",

@@ -1,7 +1,7 @@
 //! PURE: whether a client may do an operation on a resource. A decision allocates nothing.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::binding::{CLUSTER_NAME, EVERYBODY};
@@ -74,28 +74,6 @@ impl Policy {
             }
         }
         rule
-    }
-
-    /// Whether the resource is open, or an ACL allows this to a principal other than `ignored`, and no DENY undoes that.
-    pub fn allows_somebody(
-        &self,
-        acls: &Acls,
-        operation: Operation,
-        resource: Resource<'_>,
-        ignored: impl Fn(&str) -> bool,
-    ) -> bool {
-        let (kind, name) = resource.parts();
-        let is_in_force = |acl: &Arc<Acl>| {
-            let address = acl.host.first_address().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-            acl.permission == Permission::Allow
-                && acl.fits_operation(operation)
-                && acl.principal.starts_with("User:")
-                && !ignored(&acl.principal)
-                && self
-                    .decide(acls, Asker { principal: &acl.principal, address }, operation, resource)
-                    .allows()
-        };
-        self.is_open(acls, resource) || acls.fitting(kind, name).flatten().any(is_in_force)
     }
 
     /// Whether a topic can exist that the client may write to.
