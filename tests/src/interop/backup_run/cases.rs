@@ -192,9 +192,14 @@ async fn a_trickle_in_many_partitions_needs_few_objects_and_requests(kafka: &Sid
     );
 
     // Two days later each partition has its own object, which a new directory continues.
+    let packs = machine.s3.keys("/packs/");
     machine.lose(DATA)?;
     machine.nights(&[2]).await?;
-    ensure!(machine.s3.keys("/packs/").is_empty(), "{:?}", machine.s3.keys("/logs/"));
+    let objects = machine.s3.keys("/logs/");
+    ensure!(
+        objects.len() > PARTITIONS as usize && !packs.iter().any(|it| objects.contains(it)),
+        "{objects:?}"
+    );
     machine.check("--read-data", 0).await?;
     ensure_restored(&machine, kafka, "trickle-table", &words).await?;
     let written = Vec::from_iter(words.iter().map(|word| format!("{word}-0")));

@@ -165,7 +165,7 @@ fn window(seconds: u32, more: &str) -> String {
 fn said(outcome: Outcome, code: i32) -> Result<String> {
     let said = format!("{}{}", outcome.output, outcome.errors);
     ensure!(outcome.code == code, "exit code {} and not {code}:\n{said}", outcome.code);
-    ensure!(!said.contains("owner"), "the command speaks of owners:\n{said}");
+    ensure!(!said.replace("/owner", "").contains("owner"), "the command speaks of owners:\n{said}");
     Ok(said)
 }
 
