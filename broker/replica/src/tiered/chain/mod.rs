@@ -59,6 +59,8 @@ struct Running {
     is_queued: bool,
     wish: Option<Wish>,
     is_wish_answered: bool,
+    /// A point waits until the chain has the log's start.
+    is_start_due: bool,
 }
 
 /// Times are by the steady clock.
@@ -143,6 +145,7 @@ impl ReplicaManager {
             is_queued: false,
             wish: None,
             is_wish_answered: false,
+            is_start_due: false,
         });
         self.tasks.spawn("chain-leader", async move {
             end.run_until_cancelled(Box::pin(task.run(is_wanted))).await;
@@ -179,14 +182,18 @@ impl Partition {
         Partition::check_leader(&inner, Some(epoch)).ok()?;
         let (wanted, high_watermark) =
             (wanted.min(inner.log.read().last_batch_end()), inner.state.high_watermark());
+        let saved_start = self.context.image.load().chain(self.id).map(|chain| chain.tier.log_start);
+        let log_start = inner.log.read().log_start_offset();
         let Chained { known_end, task, .. } = &mut inner.tiered.chain;
         let running = task.as_mut()?;
+        // A point with records that were deleted before its moment would hide a wipe.
+        running.is_start_due = !is_last && saved_start.is_some_and(|start| start < log_start);
         let end = known_end.filter(|_| running.is_chain_current).map(|end| end.min(wanted));
-        let is_reached = end == Some(wanted);
+        let is_reached = end == Some(wanted) && !running.is_start_due;
         let was_answered = std::mem::replace(&mut running.is_wish_answered, is_reached || is_last);
         running.wish.take_if(|wish| was_answered || wish.end != wanted);
         let wish = running.wish.get_or_insert(Wish::new(wanted, interval_ms, now_ms));
-        if !is_reached && wish.advance(high_watermark, now_ms) {
+        if !is_reached && (wish.advance(high_watermark, now_ms) || running.is_start_due) {
             running.news.notify_one();
         }
         Some(SavedEnd { end: end?.0, is_reached, ..Default::default() })

@@ -195,8 +195,9 @@ impl ChainTask {
                 let left_ms = start_ms.saturating_add(deadline_ms).saturating_sub(now_ms);
                 let is_full =
                     bytes_between(&log, from, high_watermark) >= Some(self.partition.tiering().object_bytes);
+                let is_start_due = task.as_mut().is_some_and(|it| std::mem::take(&mut it.is_start_due));
                 // A new leader does not know how long the records have waited.
-                if left_ms <= 0 || is_full || from < self.inherited_end {
+                if left_ms <= 0 || is_full || is_start_due || from < self.inherited_end {
                     return Due::Upload { begins: false };
                 }
                 progress.stall = None;
