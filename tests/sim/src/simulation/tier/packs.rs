@@ -7,7 +7,8 @@ use std::ops::Range;
 use super::{Checked, LAST_COPY_STAYS, Mutation, Play, require};
 
 const NO_FALSE_LOSS: &str = "a reader finds all records of a point that is kept";
-const ERASED_LEAVE: &str = "a whole sweep leaves no record that neither a log nor a point has";
+const ERASED_LEAVE: &str =
+    "after a whole sweep, an unneeded record stays only with erased ones that a point has";
 const LOGS: usize = 2;
 const KEPT_POINTS: usize = 3;
 const STEPS: usize = 300;
@@ -44,8 +45,8 @@ enum Step {
     PutPack(Vec<Object>),
     DeleteOwn(Object),
     DeletePack(usize),
-    /// With the log starts below which nothing was needed when the sweep began.
-    End([usize; LOGS]),
+    /// With the offsets that only points had when the sweep began. Nothing below them was needed.
+    End(Point),
 }
 
 /// It reads the first log of a point, one object after the other.
@@ -143,9 +144,12 @@ impl World {
             Some(Step::PutPack(members)) => self.put_pack(members),
             Some(Step::DeleteOwn(object)) => drop(self.own.remove(&object)),
             Some(Step::DeletePack(pack)) => drop(self.packs.remove(&pack)),
-            Some(Step::End(starts)) => {
-                let left = self.objects().find(|it| it.from < starts[it.log]);
-                return require(left.is_none(), ERASED_LEAVE, || format!("{left:?} lies below {starts:?}"));
+            Some(Step::End(erased)) => {
+                // The records of two deletions between two sweeps may be merged, and then leave with the later one.
+                let left = self
+                    .objects()
+                    .find(|it| it.from < erased[it.log].start && !erased[it.log].contains(&(it.to - 1)));
+                return require(left.is_none(), ERASED_LEAVE, || format!("{left:?} begins below {erased:?}"));
             }
         }
         Ok(())
@@ -174,7 +178,8 @@ impl World {
         let order =
             if play.has(Mutation::RepackDeletesFirst) { [deletions, puts] } else { [puts, deletions] };
         let unneeded = self.own.iter().copied().filter(|it| !is_needed(it)).map(Step::DeleteOwn);
-        self.sweep = unneeded.chain(order.into_iter().flatten()).chain([Step::End(starts)]).collect();
+        let end = Step::End(std::array::from_fn(|log| starts[log]..self.logs[log].start));
+        self.sweep = unneeded.chain(order.into_iter().flatten()).chain([end]).collect();
     }
 
     fn read(&mut self, play: &mut Play) -> Checked {
