@@ -10,6 +10,7 @@ use tracing::{error, info, warn};
 use super::due::Job;
 use super::log_dir_moves::IDLE;
 use super::manager::ReplicaManager;
+use super::partition::Inner;
 use super::state::ReplicaEvent;
 
 /// Lag, unanswered proposals. Kafka checks lag at half of `replica.lag.time.max.ms`; a shorter interval
@@ -49,12 +50,21 @@ impl ReplicaManager {
         self.notice_log_starts();
     }
 
-    /// Ends when the leaders of tiered logs have committed their new log starts.
+    /// Ends when the leaders of tiered logs have decided on their new log starts.
     pub async fn apply_retention_now(self: Arc<Self>) {
-        let partitions = self.partitions();
-        let _ = spawn_blocking(move || self.run_retention()).await;
-        for partition in partitions {
-            while partition.lock().awaits_retention() {
+        let manager = self.clone();
+        let _ = spawn_blocking(move || manager.run_retention()).await;
+        self.await_none(|inner| inner.awaits_retention()).await;
+    }
+
+    /// Ends when the metadata has each log start that the retention or a source has raised.
+    pub async fn await_log_starts(&self) {
+        self.await_none(|inner| inner.start_to_commit().is_some()).await;
+    }
+
+    async fn await_none(&self, waits: fn(&mut Inner) -> bool) {
+        for partition in self.partitions() {
+            while waits(&mut partition.lock()) {
                 tokio::time::sleep(RETENTION_LOOK).await;
             }
         }

@@ -233,9 +233,10 @@ impl FetchSlot {
             // A refill may have lowered the log start here.
             self.followed_log_start.store(0, Ordering::Release);
         }
+        // Also before it, because a backup writes its point as soon as the copy looks complete.
+        self.follow_log_start();
         self.lag.source_is_at(self.token.step, source.high_watermark, source.last_stable, now_ms);
         *self.source.lock() = Some(source);
-        self.follow_log_start();
         if !self.succeeded.swap(true, Ordering::AcqRel) && self.is_open() {
             self.lag.destination_is_at(self.partition.status().log_end_offset);
             (self.events)(self.id, MirrorEvent::FetchSucceeded { token: self.token });

@@ -26,12 +26,11 @@ impl Inner {
         }
     }
 
-    pub(crate) fn awaits_retention(&mut self) -> bool {
+    pub(crate) fn awaits_retention(&self) -> bool {
         self.tiered.leading.as_ref().is_some_and(|it| it.is_retention_due || it.applies_retention)
-            || self.start_to_commit().is_some()
     }
 
-    fn start_to_commit(&mut self) -> Option<Offset> {
+    pub(crate) fn start_to_commit(&mut self) -> Option<Offset> {
         let own = self.tier.as_ref().and_then(|tier| own_start(&self.log.read(), tier));
         let committed = self.tier.as_ref().map(|tier| tier.log_start);
         let wanted = &mut self.tiered.leading.as_mut()?.wanted_start;

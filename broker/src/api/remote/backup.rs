@@ -22,6 +22,8 @@ use broker_tier::points::sweeping::{Deleted, MOST_REQUESTS, Sweeper};
 /// Time for a sync of the offsets, and for the point that follows.
 const HURRY: Duration = Duration::from_secs(2);
 const RETENTION_PATIENCE: Duration = Duration::from_secs(1);
+/// The commit of a wipe's log start can first wait for a restore point.
+const LOG_START_PATIENCE: Duration = Duration::from_secs(20);
 
 /// What the next restore points take from the process.
 #[derive(Clone, Default)]
@@ -90,13 +92,15 @@ impl Backup<'_> {
         }
     }
 
-    /// A short run ends before the first regular pass of the retention. A slow store does not hold up its point.
+    /// A short run ends before the first regular pass of the retention. That pass reads the store, and may end after the
+    /// point. A deletion at Kafka may not, because only a point with the new log start reports a wipe.
     pub async fn apply_retention(self) {
         let (replicas, mirroring) = (&self.0.replicas, &self.0.mirroring);
         // The logs must first have the configs of a longer `--keep`.
         if mirroring.applied.wait_for(mirroring.cache.image().offset, METADATA_PATIENCE).await {
             let _ = timeout(RETENTION_PATIENCE, replicas.clone().apply_retention_now()).await;
         }
+        let _ = timeout(LOG_START_PATIENCE, replicas.await_log_starts()).await;
     }
 
     /// Only a point that begins after this call answers it.

@@ -280,9 +280,18 @@ async fn the_run_that_copies_a_wipe_keeps_the_point_before_it(kafka: &Side) -> R
     // This window is longer than two runs, and shorter than the time since the previous point.
     let seconds = 25;
     sleep(Duration::from_secs(u64::from(seconds) + 1)).await;
-    let said = machine.once(DATA, &window(seconds, "--every 2s"), 0).await?;
+    // The run must wait for the commit of the new log start, which takes seconds on a busy machine.
+    let (faults, commit) = (machine.sites.faults(), "tier.start.commit");
+    faults.hold(commit)?;
+    let delay = async {
+        faults.reached(commit).await?;
+        sleep(Duration::from_secs(4)).await;
+        faults.release(commit)
+    };
+    let long = window(seconds, "--every 2s");
+    let (said, ()) = tokio::try_join!(machine.once(DATA, &long, 0), delay)?;
     ensure!(said.contains("night has lost most of its records"), "{said}");
-    let again = machine.once(DATA, &window(seconds, "--every 2s"), 0).await?;
+    let again = machine.once(DATA, &long, 0).await?;
     ensure!(!again.contains("warning"), "{again}");
     let found = machine.follow(kafka.client(), &said).await?;
     ensure!(found == values(&[("old", 5)]), "{found:?}");
