@@ -1,6 +1,7 @@
 //! Reads the sections of restore points.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use bytes::Bytes;
 use common::ids::MetadataOffset;
@@ -22,6 +23,8 @@ use crate::objects::UNDECRYPTED;
 use crate::store::{Listing, Page, Store, StoreError};
 
 pub(super) const AT_ONCE: usize = 16;
+/// One request then reads all sections of a small point.
+const FIRST_BYTES: u64 = 32 << 10;
 
 #[derive(Clone, Debug, Error)]
 pub enum ReadError {
@@ -53,7 +56,7 @@ fn unreadable(key: &str, why: impl ToString) -> ReadError {
 }
 
 /// A sweep or a listing makes thousands of calls, so one passing error must not end it.
-async fn get(store: &Store, key: &str, positions: std::ops::Range<u64>) -> Result<Bytes, ReadError> {
+async fn get(store: &Store, key: &str, positions: Range<u64>) -> Result<Bytes, ReadError> {
     let got = match store.get_range(key, positions.clone()).await {
         Err(error) if error.is_passing() => store.get_range(key, positions).await,
         other => other,
@@ -77,8 +80,17 @@ pub(crate) async fn next_page(listing: &mut Listing) -> Result<Option<Page>, Sto
 
 impl StoredPoint {
     pub async fn open(store: &Store, name: &PointName) -> Result<StoredPoint, ReadError> {
+        StoredPoint::open_with(store, name, FIRST_BYTES).await
+    }
+
+    async fn open_with(store: &Store, name: &PointName, first_bytes: u64) -> Result<StoredPoint, ReadError> {
         let key = name.key();
-        let bytes = get(store, &key, 0..HEADER_BYTES as u64).await?;
+        let bytes = match store.get_up_to(&key, 0..first_bytes.max(HEADER_BYTES as u64)).await {
+            Ok(bytes) if bytes.len() >= HEADER_BYTES => bytes,
+            Err(error) if error.needs_operator() => return Err(error.into()),
+            // Damage in one section must not hide the others.
+            _ => get(store, &key, 0..HEADER_BYTES as u64).await?,
+        };
         let header = Header::parse(&bytes).map_err(|error| unreadable(&key, error))?;
         if !header.is_of(name) {
             return Err(unreadable(&key, "it holds another point"));
@@ -90,12 +102,16 @@ impl StoredPoint {
         unreadable(&self.key, error)
     }
 
+    async fn bytes(&self, at: Range<u64>) -> Result<Bytes, ReadError> {
+        match at.end <= self.first.len() as u64 {
+            true => Ok(self.first.slice(at.start as usize..at.end as usize)),
+            false => get(&self.store, &self.key, at).await,
+        }
+    }
+
     /// Checks the CRC.
     async fn stored(&self, section: Section) -> Result<Bytes, ReadError> {
-        let bytes = match self.header.positions(section) {
-            at if at.end <= self.first.len() as u64 => self.first.slice(at.start as usize..at.end as usize),
-            at => get(&self.store, &self.key, at).await?,
-        };
+        let bytes = self.bytes(self.header.positions(section)).await?;
         self.header.check(section, &bytes).map_err(|error| self.unreadable(error))?;
         Ok(bytes)
     }
@@ -198,7 +214,7 @@ pub async fn lists(store: &Store, name: &PointName) -> Result<Lists, ReadError> 
 pub async fn interval_ms(store: &Store, name: &PointName) -> Result<u64, ReadError> {
     let point = StoredPoint::open(store, name).await?;
     let start = point.header.positions(Section::Groups).end;
-    let footer = get(store, &point.key, start..start + FOOTER_BYTES).await?;
+    let footer = point.bytes(start..start + FOOTER_BYTES).await?;
     parse_footer(&footer).ok_or_else(|| unreadable(&point.key, "its footer is damaged"))
 }
 
@@ -264,11 +280,7 @@ pub async fn summary_bytes(store: &Store, name: &PointName) -> u64 {
 
 /// As `summary`, with one request if the point's first bytes have it.
 pub async fn summary_within(store: &Store, name: &PointName, bytes: u64) -> Result<Summary, ReadError> {
-    let first = store.get_range(&name.key(), 0..bytes).await.unwrap_or_default();
-    let Some(header) = Header::parse(&first).ok().filter(|header| header.is_of(name)) else {
-        return summary(store, name).await;
-    };
-    StoredPoint { store: store.clone(), name: name.clone(), key: name.key(), header, first }.summary().await
+    StoredPoint::open_with(store, name, bytes).await?.summary().await
 }
 
 pub async fn summary(store: &Store, name: &PointName) -> Result<Summary, ReadError> {

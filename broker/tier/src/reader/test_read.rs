@@ -5,7 +5,7 @@ use common::metadata::tier::{PartitionTier, RemoteRange};
 
 use super::batches::Batches;
 use super::history::{History, Served, Unread};
-use super::{FailedRead, Reader};
+use super::{FailedRead, PIECE_BYTES, Reader};
 use crate::serving::Piece;
 
 const PAGES_OF_LISTING: usize = 2;
@@ -74,12 +74,19 @@ impl History<'_> {
 
     /// Returns the offset behind the block.
     pub async fn read_block_anew(&self, at: Offset) -> Result<Offset, Unread> {
+        Ok(self.read_blocks_anew(at, 1).await?.0)
+    }
+
+    /// As many as one piece has, and `most` at most. Returns the offset behind them, and their number.
+    pub async fn read_blocks_anew(&self, at: Offset, most: usize) -> Result<(Offset, usize), Unread> {
         let served = self.served(at).await?;
         let trailer =
             self.objects.check(&served.run, served.object).await.map_err(|error| served.unread(error))?;
-        let (blocks, end) = (trailer.blocks_for(served.offsets.clone(), 0), served.offsets.end);
+        let piece_bytes = PIECE_BYTES.min(self.objects.read_memory().capacity_bytes() / 4);
+        let (blocks, end) = (trailer.blocks_for(served.offsets.clone(), piece_bytes), served.offsets.end);
+        let blocks = &blocks[..blocks.len().min(most)];
         let bytes = self.read(&served, blocks).await?;
         Batches::of(&bytes, end).map_err(|error| served.damaged(error))?;
-        Ok(blocks.last().map_or(end, |block| block.offsets.end.min(end)))
+        Ok((blocks.last().map_or(end, |block| block.offsets.end.min(end)), blocks.len()))
     }
 }

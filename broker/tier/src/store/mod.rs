@@ -217,14 +217,19 @@ impl Store {
         if length == 0 {
             return Ok(Bytes::new());
         }
-        let bytes = match self.key(false).await? {
-            Some(cipher) => Box::pin(self.get_sealed_range(cipher, key, positions)).await?,
-            None => self.read_up_to(key, positions).await?,
-        };
+        let bytes = self.get_up_to(key, positions).await?;
         if (bytes.len() as u64) < length {
             return Err(StoreError::TooShort(self.full_name(key)));
         }
         Ok(bytes)
+    }
+
+    /// Gives fewer bytes if the object ends earlier.
+    pub(crate) async fn get_up_to(&self, key: &str, positions: Range<u64>) -> Result<Bytes, StoreError> {
+        match self.key(false).await? {
+            Some(cipher) => Box::pin(self.get_sealed_range(cipher, key, positions)).await,
+            None => self.read_up_to(key, positions).await,
+        }
     }
 
     fn full_name(&self, key: &str) -> String {
@@ -232,7 +237,6 @@ impl Store {
         format!("{}/{}{key}", url.bucket, url.prefix)
     }
 
-    /// Gives fewer bytes if the object ends earlier.
     async fn read_up_to(&self, key: &str, positions: Range<u64>) -> Result<Bytes, StoreError> {
         let length = usize::try_from(positions.end.saturating_sub(positions.start)).unwrap_or(usize::MAX);
         self.read(key, Some(positions), length).await

@@ -41,8 +41,8 @@ pub struct Outcome {
 pub async fn run(job: &Job, nodes: &Nodes, verdict: &Verdict, reads_all: bool) -> Result<Outcome, Failure> {
     let image = nodes.image();
     let suspects = [verdict.account.damaged.clone(), nodes.backup().known_damage()].concat();
-    let damaged = Box::pin(read(job, &image, &suspects, reads_all)).await?;
-    let mut losses = Box::pin(missing(job, &image)).await?;
+    let (damaged, mut losses) =
+        tokio::try_join!(Box::pin(read(job, &image, &suspects, reads_all)), Box::pin(missing(job, &image)))?;
     let is_listed = |id, range: &RemoteRange| {
         losses.get(&id).is_some_and(|all| all.iter().any(|it| it.from <= range.from && range.end <= it.end))
     };
@@ -152,16 +152,15 @@ async fn damage_of(
     let mut damaged = Vec::new();
     for Range { start: mut at, end } in parts {
         while at < end && blocks > 0 {
-            blocks -= 1;
-            at = match Box::pin(History { objects, tier }.read_block_anew(at)).await {
-                Ok(next) => next,
+            let (next, read) = match Box::pin(History { objects, tier }.read_blocks_anew(at, blocks)).await {
+                Ok(read) => read,
                 Err(Unread::Damaged { run, offsets, .. }) => {
                     damaged.push(RemoteRange { run, from: offsets.start, end: offsets.end });
-                    offsets.end
+                    (offsets.end, 1)
                 }
                 Err(unread) => return Err(refused(format!("cannot read the backup back: {unread}"))),
-            }
-            .max(at.plus(1));
+            };
+            (at, blocks) = (next.max(at.plus(1)), blocks - read.max(1));
         }
     }
     Ok(damaged)
