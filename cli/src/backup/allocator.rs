@@ -7,6 +7,9 @@ use std::process::Command;
 
 const THRESHOLD: &str = "MALLOC_MMAP_THRESHOLD_";
 const THRESHOLD_BYTES: &str = "262144";
+const TUNABLES: &str = "GLIBC_TUNABLES";
+/// Each buffer is then mapped anew. With small pages, its faults would take a quarter of the processor time.
+const HUGE_PAGES: &str = "glibc.malloc.hugetlb=1";
 
 /// Starts this program anew in the same process. It returns if the threshold is set already, or if that start fails.
 pub fn restart_with_threshold() {
@@ -15,5 +18,7 @@ pub fn restart_with_threshold() {
     }
     let mut words = env::args_os();
     let (Ok(program), Some(name)) = (env::current_exe(), words.next()) else { return };
-    let _ = Command::new(program).arg0(name).args(words).env(THRESHOLD, THRESHOLD_BYTES).exec();
+    let tunables = env::var_os(TUNABLES).unwrap_or_else(|| HUGE_PAGES.into());
+    let mut command = Command::new(program);
+    let _ = command.arg0(name).args(words).env(THRESHOLD, THRESHOLD_BYTES).env(TUNABLES, tunables).exec();
 }
