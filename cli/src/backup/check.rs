@@ -360,8 +360,9 @@ fn advise(place: &Place, problems: &Problems, backup: &Backup, open: &[&Incident
     }
     if !problems.1.is_empty() {
         println!(
-            "The next `kagami backup run` uploads these records again, if Kafka or its directory has them. After damage \
-             that only --read-data finds, give it that flag once. To give up what it cannot repair, run:\n  {}",
+            "`kagami backup run` uploads these records again, if Kafka or its directory has them. It looks for them at \
+             each start, and then about every hour. After damage that only --read-data finds, start it once with that \
+             flag. Then repeat this check. Only if it still fails, give the records up:\n  {}",
             output::next(place.accept(problems.1.iter().map(String::as_str)))
         );
     }
