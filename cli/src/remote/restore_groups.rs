@@ -54,6 +54,10 @@ impl AtStake for Previewed {
 pub async fn run(
     Arguments { target, point, at, topic, new_name, consent }: Arguments,
 ) -> Result<(), Failure> {
+    // Nothing saves the offsets that this replaces.
+    if new_name.is_none() {
+        consent.require()?;
+    }
     let mut session = target.session()?;
     let time_left_ms = timeout_ms(&session);
     let point = point.or(at.in_cluster(&mut session, time_left_ms).await?).unwrap_or(-1);

@@ -62,14 +62,14 @@ impl Consent {
         Ok(now)
     }
 
-    /// For a verb that deletes records, or that changes Apache Kafka: a script must say `--yes`.
+    /// For a verb that deletes records or offsets, or that changes Apache Kafka: a script must say `--yes`.
     pub fn require(&self) -> Result<(), Failure> {
         if self.yes || self.dry_run || is_attended() {
             return Ok(());
         }
         Err(Failure::usage(
-            "this command deletes records or changes Apache Kafka, and there is no terminal for a question. Nothing \
-             was changed. Look with --dry-run, then give --yes",
+            "this command deletes data or changes Apache Kafka, and there is no terminal for a question. Nothing was \
+             changed. Look with --dry-run, then give --yes",
         ))
     }
 }

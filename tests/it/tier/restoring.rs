@@ -290,7 +290,10 @@ async fn a_restored_group_reads_a_partition_without_a_saved_offset_from_its_star
     billing.ask(&here, commit).await?;
     billing.commit(&here, 80, -1).await?;
 
-    let (code, told) = kagami(&side, &format!("group restore --point {point} --topic orders")).await?;
+    let restore = format!("group restore --point {point} --topic orders");
+    assert_eq!(kagami(&side, &restore).await?.0, 2, "a script must consent");
+    assert_eq!(billing.read(&here).await?, (80, -1));
+    let (code, told) = kagami(&side, &format!("{restore} --yes")).await?;
     ensure!(code == 0 && told["restore"]["groups"][0]["partitions"] == 2, "{told}");
     assert_eq!(billing.read(&here).await?, (30, -1));
     let topic =
