@@ -103,8 +103,8 @@ permission_denied_names_the_user_id() {
         --cluster-id "$(kagami storage random-uuid)"
 }
 
-a_store_that_ends_with_its_container_gets_a_warning() {
-    # The warning comes before the first request to Kafka, so none has to listen.
+a_store_that_ends_with_its_container_is_refused() {
+    # The refusal comes before the first request to Kafka, so none has to listen.
     local backup=(kagami kagami backup run --from 127.0.0.1:1 --to /var/backups/kagami --directory /var/lib/kagami/b)
     install -d -m 1777 on-host
     podman run --detach --name own "${backup[@]}"
@@ -113,8 +113,8 @@ a_store_that_ends_with_its_container_gets_a_warning() {
     podman wait own memory mounted
     has_logged own "lost when the container is removed"
     has_logged memory "lies in memory"
-    [ "$(state mounted ExitCode)" = 3 ]
-    if has_logged mounted "backup is lost"; then fail "a folder of the host gets the warning"; fi
+    [ "$(state own ExitCode) $(state memory ExitCode) $(state mounted ExitCode)" = "2 2 3" ]
+    if has_logged mounted "backup is lost"; then fail "a folder of the host counts as lost"; fi
 }
 
 a_broker_with_256_mib_copies_its_backlog() {
@@ -174,7 +174,7 @@ the_pages_backup_survives_its_backlog_and_a_lost_volume() {
 
 [ $# != 0 ] || set -- the_pages_commands_work no_layer_keeps_the_package the_health_check_follows_readiness \
     the_first_process_ends_at_sigterm dev_on_a_read_only_root_gives_advice_that_works \
-    permission_denied_names_the_user_id a_store_that_ends_with_its_container_gets_a_warning \
+    permission_denied_names_the_user_id a_store_that_ends_with_its_container_is_refused \
     a_broker_with_256_mib_copies_its_backlog the_pages_backup_survives_its_backlog_and_a_lost_volume
 status=0
 for name; do

@@ -22,6 +22,7 @@ use crate::embedded::Setup;
 const NODES: &str = "kagami-nodes";
 const STATE: &str = "backup.json";
 const CLIENT_FILE: &str = "client.properties";
+const FUSE_SUPER_MAGIC: FsWord = 0x6573_5546;
 
 /// Until this file exists, the directory counts as empty.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -58,9 +59,15 @@ pub fn check_store(directory: &Path, store: &Path) -> Result<(), Failure> {
              local disk",
         ));
     }
-    if let Some(danger) = kind.ok().and_then(danger_of) {
-        eprintln!("warning: the store {} lies {danger}.", store.display());
+    let Some((kind, danger)) = kind.ok().and_then(|kind| Some((kind, danger_of(kind)?))) else {
+        return Ok(());
+    };
+    let words = format!("the store {} lies {danger}", store.display());
+    // A container ends with its first process, so nobody could restore from there. In a shell it may be a trial.
+    if std::process::id() == 1 && kind != FUSE_SUPER_MAGIC {
+        return Err(Failure::usage(words));
     }
+    eprintln!("warning: {words}.");
     Ok(())
 }
 
@@ -83,7 +90,6 @@ pub fn check_key_file(directory: &Path, store: &StoreConfig) -> Result<(), Failu
 fn danger_of(file_system: FsWord) -> Option<&'static str> {
     const OVERLAYFS_SUPER_MAGIC: FsWord = 0x794c_7630;
     const TMPFS_MAGIC: FsWord = 0x0102_1994;
-    const FUSE_SUPER_MAGIC: FsWord = 0x6573_5546;
     Some(match file_system {
         OVERLAYFS_SUPER_MAGIC => {
             "on an overlay, such as a container's own files. The backup is lost when the container is removed. Mount a \
