@@ -38,6 +38,7 @@ pub struct Load {
     pub group_offsets: Vec<i64>,
     pub last_write: Instant,
     rounds: usize,
+    batch_records: i64,
 }
 
 impl Load {
@@ -49,6 +50,7 @@ impl Load {
             group_offsets: Vec::new(),
             last_write: Instant::now(),
             rounds: 0,
+            batch_records: BATCH_RECORDS,
         }
     }
 
@@ -61,6 +63,14 @@ impl Load {
                 return outcome;
             }
         }
+    }
+
+    /// As `work`, with larger batches.
+    pub async fn burst(&mut self, batch_records: i64) -> Result<()> {
+        self.batch_records = batch_records;
+        let outcome = self.work().await;
+        self.batch_records = BATCH_RECORDS;
+        outcome
     }
 
     /// Also after an error, all that was acknowledged is noted.
@@ -82,7 +92,7 @@ impl Load {
 
     async fn write(&self, (topic, index): Partition) -> Result<Vec<(i64, String)>> {
         let values =
-            Vec::from_iter((0..BATCH_RECORDS).map(|n| format!("{topic}/{index}/{}/{n}", self.rounds)));
+            Vec::from_iter((0..self.batch_records).map(|n| format!("{topic}/{index}/{}/{n}", self.rounds)));
         let (mut batch, now_ms) = (BatchBuilder::new(), SystemClock::new().now_ms());
         for value in values.iter().map(String::as_bytes) {
             batch.push(now_ms, (topic == PRICES).then_some(value), Some(value), &[]);

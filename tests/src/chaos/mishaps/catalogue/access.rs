@@ -99,12 +99,10 @@ pub const MISHAPS: &[Mishap] = &[
     harmless(
         "source-throttled",
         step!(|scene| {
-            scene.kagami(PARIS, "quota set --user mirror --config consumer_byte_rate=1024").await?;
-            // More than the quota allows in its window.
-            for _ in 0..25 {
-                scene.load.work().await?;
-            }
-            Ok(())
+            // A calm run writes about 1,100 bytes a second. Below that, the copy would really fall ever further behind.
+            scene.kagami(PARIS, "quota set --user mirror --config consumer_byte_rate=4096").await?;
+            // More than the quota allows in its window, and at once, so that a slow machine exceeds it too.
+            scene.load.burst(600).await
         }),
     )
     .needs(&[Asynchronous]),
