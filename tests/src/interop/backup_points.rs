@@ -220,7 +220,8 @@ impl Scene {
         self.sites.write_cluster_file(BERLIN, "rome", &rome.bootstrap())?;
         site_loss::rebuild(&self.sites, &mut rome, &point.flags()).await?;
         let from = format!("--from {} {}", rome.properties(1).display(), point.flags());
-        let mut dev = self.sites.spawn(&format!("dev {from} --port {port} --directory look -o json"))?;
+        let mut dev =
+            self.sites.spawn(&format!("dev {from} --port {port} --directory look --open -o json"))?;
         dev.await_text("\"point\"").await?;
         for address in [rome.bootstrap(), format!("127.0.0.1:{port}")] {
             let side = Side::new(&address);

@@ -77,6 +77,7 @@ async fn with_kafka(version: &str, seed: u64) -> Result<()> {
         Box::pin(history.write_plainly()),
         Box::pin(history.write_in_transactions())
     )?;
+    history.await_markers().await?;
     history.ensure_table(&window).await?;
     let told = revert(&machine, &format!("{flags} --yes")).await?;
     ensure!(told["revert"]["records"] == 0, "a second run has appended records: {told}");
@@ -109,6 +110,17 @@ impl History {
             *end = self.kafka.end(TOPIC, partition).await?;
         }
         Ok(ends)
+    }
+
+    /// Kafka answers a commit before it writes the marker, and until then a consumer stops at that transaction.
+    async fn await_markers(&self) -> Result<()> {
+        for (partition, end) in (0..).zip(self.ends().await?) {
+            eventually("the marker of the last transaction", LIMIT, || async {
+                Ok((self.kafka.client().end_offset(TOPIC, partition, true).await? >= end).then_some(()))
+            })
+            .await?;
+        }
+        Ok(())
     }
 
     /// A repeated batch has the same values, so it changes no table.
