@@ -19,13 +19,14 @@ pub async fn run() -> Result<()> {
         RealKafka::start_as("4.4.0", &ClusterSpec::new(0, 1).with("broker.session.timeout.ms", "9000"))
             .await?;
     let side = Side::new(&kafka.bootstrap());
-    let cases: [Case<'_>; 7] = [
+    let cases: [Case<'_>; 8] = [
         ("damage", Box::pin(the_next_run_uploads_a_lost_or_damaged_object_again(&side))),
         ("lost-compacted", Box::pin(the_next_run_uploads_a_lost_compacted_topic_again(&side))),
         (
             "lost-for-good",
             Box::pin(a_lost_object_that_kafka_lacks_fails_the_check_until_it_is_accepted(&side)),
         ),
+        ("damaged-for-good", Box::pin(no_point_with_a_damaged_object_is_advised_as_whole(&side))),
         ("no-copy", Box::pin(a_topic_that_is_no_copy_any_more_is_copied_anew(&side))),
         ("full", Box::pin(a_store_that_takes_no_writes_shrinks(&side))),
         ("snapshot", Box::pin(a_directory_from_a_snapshot_does_not_stop_the_sweep(&side))),
@@ -109,6 +110,24 @@ async fn a_lost_object_that_kafka_lacks_fails_the_check_until_it_is_accepted(kaf
     machine.once(DATA, "", 0).await?;
     machine.check("--read-data", 0).await?;
     ensure_restored(&machine, kafka, "unique", &values(&[("new", 2)])).await
+}
+
+async fn no_point_with_a_damaged_object_is_advised_as_whole(kafka: &Side) -> Result<()> {
+    let mut machine = begin(kafka, "rotten").await?;
+    machine.arguments += &format!(" --keep 90d {PLAIN}");
+    machine.once(DATA, "", 0).await?;
+    kafka.write("rotten", 0, "new", 2).await?;
+    kafka.delete_records("rotten", 0, 5).await?;
+    machine.once(DATA, "", 0).await?;
+    for key in machine.keys_with("old-4") {
+        let bytes = machine.s3.object(&key).context("no object")?;
+        machine.s3.flip_bit(&key, bytes.windows(5).position(|it| it == b"old-4").context("gone")?)?;
+    }
+    machine.lose(DATA)?;
+    machine.once(DATA, "--read-data", 1).await?;
+    let told = machine.check("", 1).await?;
+    ensure!(told.contains("Missing: rotten-0") && !told.contains("--point"), "{told}");
+    Ok(())
 }
 
 async fn a_topic_that_is_no_copy_any_more_is_copied_anew(kafka: &Side) -> Result<()> {

@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::losses::{Losses, leave_out_lost};
 use super::{FoundPoint, read_whole};
+use crate::points::account::Account;
 use crate::points::format::PointName;
 use crate::store::Store;
 
@@ -35,12 +36,13 @@ pub async fn before_of_topics(
     is_chosen: &(dyn Fn(TopicId) -> bool + Sync),
 ) -> Option<WholePoint> {
     let (until, mut best) = (Instant::now() + PATIENCE, None);
+    let account = Account::of(&found.snapshot);
     // The points before `next` lack objects, and the one at `end` is whole, if there is one.
     let (mut next, mut end) = (0_usize, found.older.len());
     while next < end {
         let at = if best.is_some() { next.midpoint(end) } else { (2 * next).min(end - 1) };
         let (id, name) = &found.older[at];
-        match timeout_at(until, Box::pin(time_if_whole(store, name, losses, is_chosen))).await {
+        match timeout_at(until, Box::pin(time_if_whole(store, name, (losses, &account), is_chosen))).await {
             Ok(Some(time_ms)) => (best, end) = (Some(WholePoint { id: *id, time_ms }), at),
             Ok(None) => next = at + 1,
             Err(_) => break,
@@ -53,14 +55,16 @@ pub async fn before_of_topics(
 async fn time_if_whole(
     store: &Store,
     name: &PointName,
-    suspects: &Losses,
+    (suspects, account): (&Losses, &Account),
     is_chosen: &(dyn Fn(TopicId) -> bool + Sync),
 ) -> Option<i64> {
     let (summary, snapshot, _) = read_whole(store, name).await.ok()?;
     for mut part in
         [only(&snapshot, |id| suspects.contains_key(&id)), only(&snapshot, |id| is_chosen(id.topic_id))]
     {
-        if !leave_out_lost(store, &mut part, |_, _| {}).await.ok()?.losses.is_empty() {
+        // A listing does not show the damage that the backup has found by reading.
+        let is_damaged = part.all_saved().any(|(_, log)| !account.damage_in(&log.ranges).is_empty());
+        if is_damaged || !leave_out_lost(store, &mut part, |_, _| {}).await.ok()?.losses.is_empty() {
             return None;
         }
     }
