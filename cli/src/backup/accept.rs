@@ -90,7 +90,8 @@ pub async fn run(Arguments { place, topics, always, consent }: Arguments) -> Res
     }));
     if incidents.is_empty() && lost.is_empty() && !always {
         return output::done(
-            "These topics have no loss that is not accepted yet. Nothing was changed.",
+            "These topics have no known loss that is not accepted yet. Nothing was changed. Damage inside an object is \
+             known only after `kagami backup run --read-data`. A restore passes it with --accept-loss.",
             json!({}),
         );
     }

@@ -93,7 +93,7 @@ impl Report {
             "advice": advice,
         }));
         println!("{result}\n");
-        print_list("Missing, as --accept-loss allows:", &account.accepted_losses());
+        print_list("Missing, as you have accepted:", &account.accepted_losses());
         print_list("Before the applications start:", &advice);
         let limits = plan.limits.iter().map(|(label, text)| format!("{label}: {text}"));
         print_list("Not part of this restore:", &Vec::from_iter(limits));

@@ -66,6 +66,9 @@ fn shifting(plan: &Plan<'_>) -> String {
 
 fn retention(topic: &PlannedTopic<'_>) -> Option<&'static str> {
     Some(match (topic.overdue.raises_age, topic.overdue.lifts_size) {
+        (true, false) if topic.overdue.offsets.is_none() => {
+            "damage hides the age of the oldest records, so retention.ms keeps them for at least three days"
+        }
         (true, true) => {
             "retention.bytes=-1 and a raised retention.ms keep expiring records for three more days"
         }
