@@ -61,7 +61,7 @@ pub(super) fn unsupported_version() -> ApiVersionsResponse {
     refused(ErrorCode::UnsupportedVersion).with_api_keys(vec![range])
 }
 
-pub(super) fn refused(code: ErrorCode) -> ApiVersionsResponse {
+fn refused(code: ErrorCode) -> ApiVersionsResponse {
     ApiVersionsResponse::default().with_error_code(code.code())
 }
 

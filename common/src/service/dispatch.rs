@@ -187,13 +187,13 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
     {
         match call.decode(frame.body.freeze()) {
             Ok(Request::ApiVersions(request)) => {
-                let mut response = api_versions::answer(&call, node, &request);
-                // A client that names its cluster knows this error, and bootstraps again at once (KIP-1242).
-                if request.cluster_id.is_some() && service.sends_away(&call) {
-                    response = api_versions::refused(ErrorCode::RebootstrapRequired);
-                    call.session.dismiss();
+                let response = api_versions::answer(&call, node, &request);
+                // On this error, Java 4.4 can lose an answer of the new site, and its consumer then waits for ever.
+                if response.error_code == ErrorCode::RebootstrapRequired.code() && service.sends_away(&call) {
+                    Answer::Close("the client has moved to another cluster".to_owned())
+                } else {
+                    Answer::Response(response.into())
                 }
-                Answer::Response(response.into())
             }
             Ok(sasl) => refuse(
                 &sasl,

@@ -248,8 +248,15 @@ async fn clients_follow_a_switchover_there_and_back() -> Result<()> {
     assert_eq!(error_at(&paris, member(ORDERS), 1).await?, NotCoordinator);
     let find = FindCoordinatorRequest::default().with_key(text(ORDERS));
     assert_eq!(error_at(&paris, find, 3).await?, CoordinatorNotAvailable);
-    let node = NodeIdentity { cluster_id: stage.paris.cluster.cluster_id().to_owned(), node_id: 1 };
-    assert!(matches!(java.connect_to_node(&paris, node).await, Err(ClientError::OtherNode { .. })));
+    // A refusal of ApiVersions can leave a consumer of Java 4.4 waiting for ever.
+    let node = |side: &Side| NodeIdentity { cluster_id: side.cluster.cluster_id().to_owned(), node_id: 1 };
+    let mut named = java.connect_to_node(&paris, node(&stage.paris)).await?;
+    assert_eq!(code(named.ask(metadata_of(ORDERS)).await?.error_code)?, RebootstrapRequired);
+    for (dialer, is_refused) in [(&java, false), (&Dialer::new("any"), true)] {
+        let error =
+            dialer.connect_to_node(&paris, node(&stage.berlin)).await.err().context("a connection")?;
+        assert_eq!(matches!(error, ClientError::OtherNode { .. }), is_refused, "{error}");
+    }
     for (software, version) in [("kgo", 13), ("apache-kafka-java", 12)] {
         let mut connection = application(software).connect(&paris).await?;
         let Response::Metadata(told) = connection.call(metadata_of(ORDERS).into(), version).await? else {

@@ -338,8 +338,11 @@ impl Applications {
                 let due = log.iter().filter(|record| Some(*record) >= read.first());
                 let unread =
                     Vec::from_iter(due.filter(|record| !read.contains(*record)).map(|record| record.0));
-                skipped
-                    .extend(unread.first().zip(unread.last()).map(|(first, last)| (group, *first..=*last)));
+                if let (Some(first), Some(last), Some((newest, _))) =
+                    (unread.first(), unread.last(), read.last())
+                {
+                    skipped.insert(group, format!("{first} to {last}, and its newest record is {newest}"));
+                }
             }
             if skipped.is_empty() {
                 return Ok(());
