@@ -89,7 +89,10 @@ class Tools:
 
     @property
     def systems(self) -> list[str]:
-        return [PEER] * bool(self.peer) + [self.stage.build.name]
+        return [PEER] * bool(self.peer) + [build.name for build in self.stage.builds]
+
+    def kagami(self, system: str) -> Path:
+        return next(build.folder for build in self.stage.builds if build.name == system) / "kagami"
 
     def timed(self, *words: object) -> Figures:
         environment = os.environ | {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.port}",
@@ -123,7 +126,7 @@ class Tools:
                            "max_concurrent_partitions": 8, "include_offset_headers": False,
                            "stop_at_current_offsets": True}})
         else:
-            figures = self.timed(self.stage.build.folder / "kagami", "backup", "run", "--once", "--from", bootstrap,
+            figures = self.timed(self.kagami(system), "backup", "run", "--once", "--from", bootstrap,
                                  "--to", f"s3://{BUCKET}/{prefix}", "--directory", prefix, "--topic", f"{case.name}-.*")
             shutil.rmtree(self.stage.work / prefix)
         return figures | {"MB sent to the store": (self.store.counted()["received"] - before) / 1e6}
@@ -135,12 +138,12 @@ class Tools:
                 "target": {"bootstrap_servers": [bootstrap], "connection": {"connections_per_broker": 8}},
                 "restore": {"create_topics": True, "default_replication_factor": 1, "max_concurrent_partitions": 8,
                             "include_original_offset_header": False}})
-        return self.timed(self.stage.build.folder / "kagami", "restore", "--from", f"s3://{BUCKET}/{prefix}",
-                          "--to", bootstrap, "--directory", "state", "--yes")
+        return self.timed(self.kagami(system), "restore", "--from", f"s3://{BUCKET}/{prefix}", "--to", bootstrap,
+                          "--directory", f"{prefix}-state", "--yes")
 
 
 def prefix_of(system: str, case: Case, turn: int) -> str:
-    return f"{'peer' if system == PEER else 'kagami'}-{case.name}-{turn}"
+    return f"{system.replace(' ', '-')}-{case.name}-{turn}"
 
 
 def count_and_delete(bootstrap: str, case: Case) -> None:

@@ -125,12 +125,13 @@ GROUPS = {
     "backup": [
         Part("backup-peer", 330, 3, "A backup and a restore, beside OSO kafka-backup", backup_peer.measure,
              "a backup at twice its rate with lz4, at 1.25 times uncompressed, and as fast with 50 topics; a restore "
-             "at 1.5 times; at most 1.1 times its bytes, and 1.5 times with lz4", "one"),
+             "at 1.5 times; at most 1.1 times its bytes, and 1.5 times with lz4", "in turn"),
         Part("backup-large", 400, 1, "The two large backups with ten times the records",
-             partial(backup_peer.measure_backups, records=5_120_000, round_trip_ms=0), "as in backup-peer", "one"),
+             partial(backup_peer.measure_backups, records=5_120_000, round_trip_ms=0), "as in backup-peer",
+             "in turn"),
         Part("backup-distant", 120, 3, f"The two large backups with the store {tiering.DELAY_MS} ms away",
              partial(backup_peer.measure_backups, records=512_000, round_trip_ms=tiering.DELAY_MS),
-             "as in backup-peer", "one"),
+             "as in backup-peer", "in turn"),
         Part("backup-command", 300, 3, "The first copy of `kagami backup run`, and the idle process",
              backup_command.measure,
              "600 MiB during the first copy, and 100 MiB when idle; a key costs at most 15 % of the time", "one"),
